@@ -6,8 +6,8 @@ test:
     cargo test
 
 lint:
-    cargo fmt --check
-    cargo clippy --all-targets -- -D warnings
+    cargo fmt --all --check
+    cargo clippy --workspace --all-targets -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
 
 # Writes the generated files: command reference, exit codes, RBAC roles, manual pages, completions.

@@ -1,7 +1,7 @@
 //! The pure core by the number of pods: a plan, the look that takes a whole workload into a step, and the look of a
 //! quiet pause. All should grow in proportion; a step that becomes slower is seen here before it is felt.
 //!
-//!     cargo bench --bench core
+//!     benches/run core
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;

@@ -25,8 +25,25 @@ pub struct Asked {
     pub verb: String,
     #[serde(rename = "requestURI")]
     pub uri: String,
+    user_agent: String,
+    #[serde(default)]
+    pub object_ref: Object,
+    pub response_status: Answer,
     request_received_timestamp: Timestamp,
     stage_timestamp: Timestamp,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Object {
+    pub resource: String,
+    pub name: String,
+    subresource: String,
+}
+
+#[derive(Deserialize)]
+pub struct Answer {
+    pub code: u16,
 }
 
 impl Mark {
@@ -36,9 +53,8 @@ impl Mark {
         Ok(Self { folder, at: Timestamp::now() })
     }
 
-    /// The finished requests since then whose user agent begins so.
-    pub fn since(&self, agent: &str) -> Result<Vec<Asked>> {
-        let wanted = format!("\"userAgent\":\"{agent}");
+    /// The finished requests since then.
+    pub fn since(&self) -> Result<Vec<Asked>> {
         let mut found = Vec::new();
         for entry in std::fs::read_dir(&self.folder)? {
             let entry = entry?;
@@ -47,11 +63,7 @@ impl Mark {
                 continue;
             }
             for line in BufReader::new(File::open(entry.path())?).lines() {
-                let line = line?;
-                if !line.contains(&wanted) {
-                    continue;
-                }
-                let Ok(asked) = serde_json::from_str::<Asked>(&line) else { continue };
+                let Ok(asked) = serde_json::from_str::<Asked>(&line?) else { continue };
                 if asked.stage == "ResponseComplete" && asked.request_received_timestamp >= self.at {
                     found.push(asked);
                 }
@@ -62,6 +74,15 @@ impl Mark {
 }
 
 impl Asked {
+    pub fn is_of_kapr(&self) -> bool {
+        self.user_agent.starts_with("kubectl-kapr")
+    }
+
+    /// A node says what it has made of a pod.
+    pub fn is_report(&self) -> bool {
+        self.object_ref.resource == "pods" && self.object_ref.subresource == "status"
+    }
+
     pub fn is_resize(&self) -> bool {
         self.verb == "patch" && self.uri.contains("/resize") && !self.uri.contains("dryRun")
     }

@@ -1,61 +1,56 @@
 //! What the product is compared with: the same requests from one HTTP/2 connection, and nothing else.
 
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use futures::StreamExt as _;
-use futures::stream;
-use http::{Method, Request, Uri};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use http::{Method, Request};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use kube::client::ConfigExt as _;
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
 
-use crate::place::{NAMESPACE, Pod};
+use crate::place::Pod;
 
-pub const USER_AGENT: &str = "kapr-bench-bare";
-
-type Connector = HttpsConnector<HttpConnector>;
+const USER_AGENT: &str = "kapr-bench-bare";
 
 /// One HTTP/2 connection.
 pub struct Bare {
-    kubeconfig: PathBuf,
-    server: tokio::sync::OnceCell<Server>,
-}
-
-struct Server {
-    address: Uri,
+    address: String,
     /// The test cluster's user has one.
     token: String,
-    client: Client<Connector, Full<Bytes>>,
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
 }
 
 impl Bare {
-    #[expect(clippy::unnecessary_wraps, reason = "the connection is made when it is first used")]
-    pub fn new(kubeconfig: PathBuf) -> Result<Self> {
-        Ok(Self { kubeconfig, server: tokio::sync::OnceCell::new() })
-    }
-
-    async fn connect(&self) -> Result<Server> {
-        let kubeconfig = Kubeconfig::read_from(&self.kubeconfig)?;
-        let token = serde_json::to_value(&kubeconfig)?["users"][0]["user"]["token"].as_str().map(str::to_owned);
-        let config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    /// To the cluster that kubectl speaks to.
+    pub fn new() -> Result<Self> {
+        let config = Command::new("kubectl").args(["config", "view", "--raw", "--minify", "-o=json"]).output()?;
+        let config = serde_json::from_slice::<Value>(&config.stdout).context("kubectl has no cluster")?;
+        let text =
+            |at: &str| config.pointer(at).and_then(Value::as_str).with_context(|| format!("no {at} in the kubeconfig"));
+        let mut trusted = RootCertStore::empty();
+        trusted.add(CertificateDer::from_pem_file(text("/clusters/0/cluster/certificate-authority")?)?)?;
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         let https = hyper_rustls::HttpsConnectorBuilder::new()
-            .with_tls_config(config.rustls_client_config()?)
+            .with_tls_config(ClientConfig::builder().with_root_certificates(trusted).with_no_client_auth())
             .https_only()
             .enable_http2()
             .wrap_connector(tcp);
         let client = Client::builder(TokioExecutor::new()).http2_only(true).build(https);
-        Ok(Server { address: config.cluster_url, token: token.context("a user with a token")?, client })
+        Ok(Self {
+            address: text("/clusters/0/cluster/server")?.to_owned(),
+            token: text("/users/0/user/token")?.to_owned(),
+            client,
+        })
     }
 
     pub async fn send(
@@ -65,15 +60,17 @@ impl Bare {
         kind: &str,
         body: Vec<u8>,
     ) -> Result<http::Response<Incoming>> {
-        let server = self.server.get_or_try_init(|| self.connect()).await?;
+        // Like the product: to write JSON is more work for the server.
+        let form = if path.contains("/resize") { "application/vnd.kubernetes.protobuf" } else { "application/json" };
         let request = Request::builder()
             .method(method)
-            .uri(format!("{}{path}", server.address.to_string().trim_end_matches('/')))
+            .uri(format!("{}{path}", self.address))
             .header("user-agent", USER_AGENT)
-            .header("authorization", format!("Bearer {}", server.token))
+            .header("authorization", format!("Bearer {}", self.token))
             .header("content-type", kind)
+            .header("accept", form)
             .body(Full::from(body))?;
-        Ok(server.client.request(request).await?)
+        Ok(self.client.request(request).await?)
     }
 
     async fn value(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Result<Value> {
@@ -95,23 +92,15 @@ impl Bare {
             .map(drop)
     }
 
-    pub async fn delete(&self, path: &str) -> Result<()> {
-        self.value(Method::DELETE, path, "application/json", Vec::new()).await.map(drop)
-    }
-
-    /// Patches every pod as the product would, that many at once; the time from the first request to the last answer.
-    pub async fn wave(&self, pods: &[Pod], cpu: &str, in_flight: usize) -> Result<Duration> {
+    /// Patches every pod as the product would, as many at once as the server takes.
+    pub async fn wave(&self, namespace: &str, pods: &[Pod], cpu: &str) -> Result<()> {
         self.get("/version").await?;
-        let begun = Instant::now();
-        let mut answers = stream::iter(pods).map(|pod| self.resize(pod, cpu)).buffer_unordered(in_flight);
-        while let Some(answer) = answers.next().await {
-            answer?;
-        }
-        Ok(begun.elapsed())
+        stream::iter(pods).map(Ok).try_for_each_concurrent(None, |pod| self.resize(namespace, pod, cpu)).await
     }
 
-    async fn resize(&self, pod: &Pod, cpu: &str) -> Result<()> {
-        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}/resize?fieldManager=kapr-bench", pod.name);
+    async fn resize(&self, namespace: &str, pod: &Pod, cpu: &str) -> Result<()> {
+        // Under another name, each pod would grow by one more owner of its fields.
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{}/resize?fieldManager=kubectl-kapr", pod.name);
         let body = patch(&pod.uid, cpu).to_string().into_bytes();
         let answer = self.send(Method::PATCH, &path, "application/strategic-merge-patch+json", body).await?;
         let status = answer.status();

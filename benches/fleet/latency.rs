@@ -12,27 +12,24 @@ use http::Method;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 
-use crate::place::{NAMESPACE, Place};
+use crate::place::Shop;
 use crate::say;
 
 type Moments = Arc<Mutex<BTreeMap<String, Instant>>>;
 
-pub async fn measure(place: &Place, count: usize) -> Result<()> {
-    place.scale(count).await?;
-    // A value that no part before has left behind.
-    let cpu = "95m";
+pub async fn measure(shop: &Shop<'_>) -> Result<()> {
+    let (Shop { place, namespace, .. }, count, cpu) = (shop, shop.pods.len(), shop.more_cpu());
     let (seen, also, told) = (Moments::default(), Moments::default(), Moments::default());
-    let version = place.bare.get(&format!("/api/v1/namespaces/{NAMESPACE}/pods?limit=1")).await?;
+    let version = place.bare.get(&format!("/api/v1/namespaces/{namespace}/pods?limit=1")).await?;
     let version = version["metadata"]["resourceVersion"].as_str().context("a version")?.to_owned();
-    let path =
-        format!("/api/v1/namespaces/{NAMESPACE}/pods?watch=true&labelSelector=app%3Dweb&resourceVersion={version}");
+    let path = format!("/api/v1/namespaces/{namespace}/pods?watch=true&resourceVersion={version}");
     let mut watching = Vec::new();
     for into in [&seen, &also] {
         let watch = place.bare.send(Method::GET, &path, "application/json", Vec::new()).await?;
-        watching.push(tokio::spawn(follow(watch.into_body(), cpu, Arc::clone(into))));
+        watching.push(tokio::spawn(follow(watch.into_body(), cpu.clone(), Arc::clone(into))));
     }
-    let mut child = place
-        .change("rollout", cpu, count)?
+    let mut child = shop
+        .change("rollout", &cpu)?
         .args(["--min-ready", "1s", "-o", "json"])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -74,7 +71,7 @@ fn apart(first: &Moments, second: &Moments, count: usize) -> Result<String> {
 }
 
 /// Notes when each pod was first seen with the value in its status, for the generation that asked for it.
-async fn follow(mut body: hyper::body::Incoming, cpu: &str, into: Moments) {
+async fn follow(mut body: hyper::body::Incoming, cpu: String, into: Moments) {
     let mut rest = Vec::new();
     while let Some(Ok(frame)) = body.frame().await {
         let Ok(data) = frame.into_data() else { continue };
@@ -87,7 +84,7 @@ async fn follow(mut body: hyper::body::Incoming, cpu: &str, into: Moments) {
             let actual = pod.pointer("/status/containerStatuses/0/resources/requests/cpu");
             let current = pod.pointer("/status/observedGeneration") == pod.pointer("/metadata/generation");
             if let (true, Some(name), Ok(mut into)) =
-                (current && actual == Some(&Value::from(cpu)), pod["metadata"]["name"].as_str(), into.lock())
+                (current && actual == Some(&Value::from(&*cpu)), pod["metadata"]["name"].as_str(), into.lock())
             {
                 into.entry(name.to_owned()).or_insert(now);
             }

@@ -1,14 +1,14 @@
 //! The product against a real API server with simulated nodes: start time, a wave of resizes, requests, latency, memory,
 //! and what the live view costs. Everything is measured against something else in the same run, and printed as a ratio.
 //!
-//! `benches/run` brings the cluster up and calls this; without one it says that it was skipped. Arguments: which parts
-//! (`start wave latency memory view`; default: all), `--pods N` and `--rounds N` of a wave, `--large N` for memory and view.
+//! `benches/run` brings the cluster up and calls this; its head names the arguments.
 
 mod audit;
 mod bare;
 mod latency;
 mod memory;
 mod place;
+mod requests;
 mod start;
 mod wave;
 
@@ -25,53 +25,33 @@ pub fn say(line: &str) -> Result<()> {
     Ok(out.flush()?)
 }
 
-struct Arguments {
-    parts: Vec<String>,
-    pods: usize,
-    rounds: usize,
-    large: usize,
-}
-
-fn arguments() -> Result<Arguments> {
-    let mut found = Arguments { parts: Vec::new(), pods: 1_000, rounds: 3, large: 10_000 };
-    let mut rest = std::env::args().skip(1);
-    while let Some(argument) = rest.next() {
-        let mut number = || rest.next().and_then(|text| text.parse().ok()).context("a number has to follow");
-        match argument.as_str() {
-            "--pods" => found.pods = number()?,
-            "--rounds" => found.rounds = number()?,
-            "--large" => found.large = number()?,
-            // What cargo itself adds.
-            "--bench" => {}
-            part => found.parts.push(part.to_owned()),
-        }
+/// `wave:1000`, or `memory:300x100` for 300 workloads with 100 pods each.
+async fn measure(place: &Place, word: &str, rounds: usize) -> Result<()> {
+    let (part, size) = word.split_once(':').unwrap_or((word, "1000"));
+    let (workloads, each) = size.split_once('x').unwrap_or(("1", size));
+    let shop = place.shop(workloads.parse()?, each.parse()?);
+    match part {
+        "start" => start::measure(place),
+        "wave" => wave::measure(&shop.await?, rounds).await,
+        "latency" => latency::measure(&shop.await?).await,
+        "memory" => memory::measure(&shop.await?).await,
+        "view" => memory::view(&shop.await?).await,
+        "pause" => requests::pause(&shop.await?).await,
+        "limited" => requests::limited(&shop.await?).await,
+        _ => anyhow::bail!("there is no such part"),
     }
-    if found.parts.is_empty() {
-        found.parts = ["start", "wave", "latency", "memory", "view"].map(str::to_owned).to_vec();
-    }
-    Ok(found)
 }
 
 fn main() -> Result<()> {
-    let arguments = arguments()?;
-    let Some(place) = Place::from_environment()? else {
-        return say(
-            "skipped: no cluster (run benches/run with KAPR_KUBE_DIR, or set KUBECONFIG and KAPR_TEST_CLUSTER)",
-        );
-    };
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(async {
-        for part in &arguments.parts {
-            match part.as_str() {
-                "start" => start::measure(&place)?,
-                "wave" => wave::measure(&place, arguments.pods, arguments.rounds).await?,
-                "latency" => latency::measure(&place, arguments.pods).await?,
-                "memory" => memory::measure(&place, arguments.large).await?,
-                "view" => memory::view(&place, arguments.large).await?,
-                other => anyhow::bail!("there is no part {other:?}"),
+    let (place, mut rounds) = (Place::from_environment()?, 5);
+    for word in std::env::args().skip(1) {
+        match word.strip_prefix("--rounds=") {
+            Some(number) => rounds = number.parse().context("--rounds takes a number")?,
+            None => {
+                runtime.block_on(measure(&place, &word, rounds)).with_context(|| format!("cannot measure {word}"))?;
             }
         }
-        place.remove().await
-    })
+    }
+    Ok(())
 }

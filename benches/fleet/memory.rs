@@ -1,59 +1,68 @@
 //! Memory and time by the number of pods, and what the live view costs in a quiet pause.
 
-use std::fmt::Write as _;
 use std::io::{Read as _, Seek as _};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::place::{NAMESPACE, Place, median, run};
+use crate::audit::Mark;
+use crate::place::{Shop, median, run};
+use crate::requests;
 use crate::say;
 
-/// kubectl is asked that often: the median counts.
-const ROUNDS: usize = 3;
+/// `plan` and kubectl are asked that often, in turn: the median counts.
+const ROUNDS: usize = 5;
 
 /// What was seen of a process from outside.
-struct Seen {
+pub struct Used {
     /// The most memory it had at any moment, in MB.
-    peak: f64,
-    wall: Duration,
+    pub peak: f64,
+    pub wall: Duration,
+    pub processor: Duration,
 }
 
-pub async fn measure(place: &Place, large: usize) -> Result<()> {
-    say("  pods  kubectl get pods           plan         status        rollout")?;
-    for (count, cpu) in [(100, "111m"), (1_000, "112m"), (large, "113m"), (3 * large, "114m")] {
-        place.scale(count).await?;
-        let mut times = Vec::new();
-        for _ in 0..ROUNDS {
-            let get = ["get", "pods", "-n", NAMESPACE, "-l", "app=web"];
-            times.push(run(Command::new("kubectl").args(get))?);
-        }
-        let get = median(times);
-        let mut cells = String::new();
-        for mut command in
-            [place.change("plan", cpu, count)?, place.kapr("status"), place.change("rollout", cpu, count)?]
-        {
-            let Seen { peak, wall } = seen(&mut command)?;
-            let _ = write!(cells, "  {:>5.2}s {peak:>3.0} MB", wall.as_secs_f64());
-        }
-        say(&format!("{count:>6}  {:>15.2}s{cells}", get.as_secs_f64()))?;
+pub async fn measure(shop: &Shop<'_>) -> Result<()> {
+    let (cpu, mut gets, mut plans) = (shop.more_cpu(), Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        gets.push(run(Command::new("kubectl").args(["get", "pods", "-n", &shop.namespace]))?);
+        plans.push(used(&mut shop.change("plan", &cpu)?)?);
     }
-    say("targets: at 10,000 pods peak <= 60 MB, plan <= 1/4 of kubectl get pods")
+    let (get, plan) = (median(gets), median(plans.iter().map(|plan| plan.wall)));
+    let peak = plans.iter().map(|plan| plan.peak).fold(0.0, f64::max);
+    say(&format!(
+        "{} pods in {} workloads (targets at 10,000 pods: 60 MB, plan 0.25)",
+        shop.pods.len(),
+        shop.workloads
+    ))?;
+    say(&format!("  plan {plan:.2?}, {peak:.0} MB; kubectl get pods {get:.2?}: {:.2}", plan.div_duration_f64(get)))?;
+    let mark = Mark::now(shop.place)?;
+    let rollout = used(&mut shop.change("rollout", &cpu)?)?;
+    shop.settle().await?;
+    let asked = mark.since()?;
+    for (name, Used { peak, wall, processor }) in [("rollout", rollout), ("status", used(&mut shop.kapr("status"))?)] {
+        say(&format!("  {name} {wall:.2?}, {peak:.0} MB, {processor:.1?} of processor time"))?;
+    }
+    for form in ["-o=wide", "-o=json", "-o=yaml"].into_iter().filter(|_| shop.workloads == 1) {
+        let plan = used(shop.change("plan", &shop.more_cpu())?.arg(form))?.peak;
+        say(&format!("  {form}: plan {plan:.0} MB, status {:.0} MB", used(shop.kapr("status").arg(form))?.peak))?;
+    }
+    requests::tell(shop, &asked)
 }
 
 /// Runs to the end and watches.
-fn seen(command: &mut Command) -> Result<Seen> {
+pub fn used(command: &mut Command) -> Result<Used> {
     let begun = Instant::now();
     let mut errors = tempfile::tempfile()?;
     let mut child = command.stdout(Stdio::null()).stderr(errors.try_clone()?).spawn()?;
     let mut peak = 0.0;
-    let ended = loop {
+    let (ended, processor) = loop {
+        let processor = processor_time(&child)?;
         peak = high_water(&child).unwrap_or(peak);
         if let Some(ended) = child.try_wait()? {
-            break ended;
+            break (ended, processor);
         }
-        std::thread::sleep(Duration::from_millis(5));
+        std::thread::sleep(Duration::from_millis(10));
     };
     let wall = begun.elapsed();
     if !ended.success() {
@@ -62,7 +71,7 @@ fn seen(command: &mut Command) -> Result<Seen> {
         errors.read_to_string(&mut said)?;
         bail!("{command:?}: {said}");
     }
-    Ok(Seen { peak, wall })
+    Ok(Used { peak, wall, processor })
 }
 
 fn high_water(child: &Child) -> Option<f64> {
@@ -72,17 +81,17 @@ fn high_water(child: &Child) -> Option<f64> {
 }
 
 /// The live view of a run that pauses, with every pod at target.
-pub async fn view(place: &Place, large: usize) -> Result<()> {
+pub async fn view(shop: &Shop<'_>) -> Result<()> {
     const QUIET: Duration = Duration::from_secs(30);
-    place.scale(large).await?;
-    let mut rollout = place.change("rollout", "115m", large)?;
+    let large = shop.pods.len();
+    let mut rollout = shop.change("rollout", &shop.more_cpu())?;
     // The last of a repeated flag wins.
     rollout.args(["--pause", "1h", "--progress", "tty"]).stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = rollout.spawn()?;
     let begun = Instant::now();
     loop {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        let status = place.kapr("status").args(["-o", "json"]).output()?;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let status = shop.kapr("status").args(["-o", "json"]).output()?;
         if String::from_utf8_lossy(&status.stdout).contains("\"Pausing\"") {
             break;
         }
@@ -90,21 +99,21 @@ pub async fn view(place: &Place, large: usize) -> Result<()> {
         ensure!(begun.elapsed() < Duration::from_mins(15), "the run does not come to its pause");
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let before = ticks(&child)?;
+    let before = processor_time(&child)?;
     tokio::time::sleep(QUIET).await;
-    let used = ticks(&child)? - before;
-    let share = used / 100.0 / QUIET.as_secs_f64() * 100.0;
+    let share = processor_time(&child)?.saturating_sub(before).div_duration_f64(QUIET) * 100.0;
     let peak = high_water(&child).unwrap_or_default();
     say(&format!("live view of {large} pods in a pause: {share:.2} % of a core (target < 2), peak {peak:.1} MB"))?;
     run(Command::new("kill").args(["-INT", &child.id().to_string()]))?;
     child.wait()?;
-    run(Command::new(&place.program).args(["abort", "deploy/web", "-n", NAMESPACE, "--yes"])).map(drop)
+    run(shop.kapr("abort").arg("--yes")).map(drop)
 }
 
-/// User and system time in ticks of 10 ms.
-fn ticks(child: &Child) -> Result<f64> {
+/// User and system time.
+fn processor_time(child: &Child) -> Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id()))?;
     let fields = stat.rsplit_once(')').context("a stat line")?.1.split_whitespace().collect::<Vec<_>>();
-    let field = |at: usize| fields.get(at).and_then(|text| text.parse::<f64>().ok()).context("a number");
-    Ok(field(11)? + field(12)?)
+    let field = |at: usize| fields.get(at).and_then(|text| text.parse::<u64>().ok()).context("a number");
+    // In ticks of 10 ms.
+    Ok(Duration::from_millis(10 * (field(11)? + field(12)?)))
 }

@@ -1,17 +1,17 @@
-//! Where it is measured: the binary, the cluster, and a workload of any size on it.
+//! Where it is measured: the binary, the cluster, and workloads of any size on it.
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::bare::Bare;
 
-pub const NAMESPACE: &str = "kapr-bench";
-/// Pods of one workload; more are in several.
-const MOST: usize = 10_000;
+/// So long pods may take to run, or to have their values.
+const PATIENCE: Duration = Duration::from_mins(30);
 
 pub struct Place {
     /// The release binary.
@@ -21,144 +21,147 @@ pub struct Place {
     pub bare: Bare,
 }
 
+/// Deployments of one size, alone in their namespace. They stay for the next part that wants this size.
+pub struct Shop<'a> {
+    pub place: &'a Place,
+    pub namespace: String,
+    pub workloads: usize,
+    pub pods: Vec<Pod>,
+    /// The most that a pod asks for.
+    millicores: Cell<u32>,
+}
+
 /// A pod as a patch needs it.
-#[derive(Clone)]
 pub struct Pod {
     pub name: String,
     pub uid: String,
+    millicores: u32,
 }
 
 impl Place {
-    pub fn from_environment() -> Result<Option<Self>> {
-        let (Some(cluster), Some(kubeconfig)) = (std::env::var_os("KAPR_TEST_CLUSTER"), std::env::var_os("KUBECONFIG"))
-        else {
-            return Ok(None);
-        };
-        let built = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("target/release/kubectl-kapr");
-        let program = std::env::var_os("KAPR_BENCH_BINARY").map_or(built, PathBuf::from);
-        ensure!(program.exists(), "{} is not there: cargo build --release", program.display());
-        Ok(Some(Self { program, cluster: cluster.into(), bare: Bare::new(kubeconfig.into())? }))
+    pub fn from_environment() -> Result<Self> {
+        let path = |name| std::env::var_os(name).with_context(|| format!("{name} is not set: benches/run does it"));
+        Ok(Self {
+            program: path("KAPR_BENCH_BINARY")?.into(),
+            cluster: path("KAPR_TEST_CLUSTER")?.into(),
+            bare: Bare::new()?,
+        })
     }
 
+    /// So many workloads with `each` pods, once every pod runs and no change is on its way.
+    pub async fn shop(&self, workloads: usize, each: usize) -> Result<Shop<'_>> {
+        let namespace = format!("kapr-bench-{each}");
+        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
+        self.bare.apply(&format!("/api/v1/namespaces/{namespace}"), &object).await?;
+        let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments");
+        let there = self.bare.get(&path).await?["items"].as_array().map_or(0, Vec::len);
+        for at in 0..workloads.max(there) {
+            let (name, pods) = (format!("web-{at}"), if at < workloads { each } else { 0 });
+            self.bare.apply(&format!("{path}/{name}"), &deployment(&name, pods)).await?;
+        }
+        let pods = self.settled(&namespace, workloads * each).await?;
+        let millicores = Cell::new(pods.iter().map(|pod| pod.millicores).max().unwrap_or_default());
+        Ok(Shop { place: self, namespace, workloads, pods, millicores })
+    }
+
+    /// The pods, once there are so many and the nodes have carried out every change.
+    async fn settled(&self, namespace: &str, count: usize) -> Result<Vec<Pod>> {
+        let (path, begun, mut version) = (format!("/api/v1/namespaces/{namespace}/pods"), Instant::now(), Value::Null);
+        loop {
+            // To list them while the nodes work would hold the nodes up.
+            let now = self.bare.get(&format!("{path}?limit=1")).await?["metadata"]["resourceVersion"].take();
+            if std::mem::replace(&mut version, now) == version
+                && let Some(pods) = self.pods_at_rest(&path).await?.filter(|pods| pods.len() == count)
+            {
+                return Ok(pods);
+            }
+            ensure!(begun.elapsed() < PATIENCE, "the pods of {namespace} do not settle");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// `None`: one of them is not.
+    async fn pods_at_rest(&self, path: &str) -> Result<Option<Vec<Pod>>> {
+        let (mut all, mut next) = (Vec::new(), String::new());
+        loop {
+            let page = self.bare.get(&format!("{path}?limit=500&continue={next}")).await?;
+            all.extend(page["items"].as_array().context("not a list")?.iter().map(at_rest));
+            page["metadata"]["continue"].as_str().unwrap_or_default().clone_into(&mut next);
+            if next.is_empty() {
+                return Ok(all.into_iter().collect());
+            }
+        }
+    }
+}
+
+impl Shop<'_> {
+    /// More than any pod has: every patch changes something, and needs room on its node.
+    pub fn more_cpu(&self) -> String {
+        self.millicores.update(|most| most + 1);
+        format!("{}m", self.millicores.get())
+    }
+
+    /// A command about the workload, or about all of them.
     pub fn kapr(&self, verb: &str) -> Command {
-        let mut command = Command::new(&self.program);
-        command.args([verb, "deploy/web", "-n", NAMESPACE]).stdin(Stdio::null());
+        let mut command = Command::new(&self.place.program);
+        command.args([verb, "-n", &self.namespace]).args((self.workloads == 1).then_some("deploy/web-0"));
+        command.stdin(Stdio::null());
         command
     }
 
-    /// The plan for this value of so many pods, or its rollout in one step and without a pause, as the defaults have it.
-    pub fn change(&self, verb: &str, cpu: &str, pods: usize) -> Result<Command> {
-        let mut command = Command::new(&self.program);
-        command.args([verb, "-n", NAMESPACE]).stdin(Stdio::null());
-        if pods <= MOST {
-            command.args(["deploy/web", "--set", &format!("app=requests.cpu={cpu}")]);
+    /// The plan for this value, or its rollout in one step and without a pause.
+    pub fn change(&self, verb: &str, cpu: &str) -> Result<Command> {
+        let mut command = self.kapr(verb);
+        if self.workloads == 1 {
+            command.args(["--set", &format!("app=requests.cpu={cpu}")]);
         } else {
-            let one = |name: String| {
-                json!({
-                    "apiVersion": "kapr.dev/v1alpha1", "kind": "Recommendation", "spec": {
-                        "workload": {"kind": "Deployment", "name": name},
-                        "containers": [{"name": "app", "requests": {"cpu": cpu}}],
-                    },
-                })
+            let one = |at: usize| {
+                let spec = json!({
+                    "workload": {"kind": "Deployment", "name": format!("web-{at}")},
+                    "containers": [{"name": "app", "requests": {"cpu": cpu}}],
+                });
+                json!({"apiVersion": "kapr.dev/v1alpha1", "kind": "Recommendation", "spec": spec}).to_string()
             };
-            let all = workloads(pods).map(|(name, _)| one(name).to_string()).collect::<Vec<_>>();
-            let file = self.cluster.join("kapr-bench.yaml");
-            std::fs::write(&file, all.join("\n---\n"))?;
+            let file = self.place.cluster.join("kapr-bench.yaml");
+            std::fs::write(&file, (0..self.workloads).map(one).collect::<Vec<_>>().join("\n---\n"))?;
             command.arg("-f").arg(file).args(["--parallel", "auto"]);
         }
         if verb == "rollout" {
+            // One process plays all nodes, and takes their pods one after the other.
             command.args(["--steps", "100%", "--pause", "0s", "--min-ready", "0s", "--resize-timeout", "10m", "--yes"]);
         }
         Ok(command)
     }
 
-    /// Makes the workloads that large, and waits until every pod runs and no change is on its way.
-    pub async fn scale(&self, pods: usize) -> Result<()> {
-        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
-        self.bare.apply(&format!("/api/v1/namespaces/{NAMESPACE}"), &namespace).await?;
-        for (name, pods) in workloads(pods) {
-            self.deploy(&name, pods).await?;
-        }
-        self.settle(pods).await
-    }
-
-    async fn deploy(&self, name: &str, pods: usize) -> Result<()> {
-        let labels = json!({"app": "web", "part": name});
-        let deployment = json!({
-            "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": NAMESPACE},
-            "spec": {
-                "replicas": pods, "selector": {"matchLabels": labels},
-                "template": {
-                    "metadata": {"labels": labels},
-                    "spec": {"terminationGracePeriodSeconds": 0, "containers": [{
-                        "name": "app", "image": "kapr.test/busybox:1",
-                        "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "16Mi"}},
-                    }]},
-                },
-            },
-        });
-        let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/{name}");
-        self.bare.apply(&path, &deployment).await?;
-        let begun = Instant::now();
-        loop {
-            let ready = self.bare.get(&path).await?.pointer("/status/readyReplicas").and_then(Value::as_u64);
-            if ready.and_then(|ready| usize::try_from(ready).ok()) == Some(pods) {
-                return Ok(());
-            }
-            ensure!(begun.elapsed() < Duration::from_mins(15), "{pods} pods do not become ready");
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    }
-
     /// Waits until the nodes have carried out every change.
-    pub async fn settle(&self, pods: usize) -> Result<()> {
-        let begun = Instant::now();
-        loop {
-            let seen = self.raw_pods().await?;
-            let settled = |pod: &&Value| {
-                pod.pointer("/status/observedGeneration") == pod.pointer("/metadata/generation")
-                    && pod.pointer("/metadata/deletionTimestamp").is_none()
-            };
-            if seen.len() == pods && seen.iter().filter(settled).count() == pods {
-                return Ok(());
-            }
-            ensure!(begun.elapsed() < Duration::from_mins(10), "the pods do not settle");
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    }
-
-    pub async fn pods(&self) -> Result<Vec<Pod>> {
-        let text = |pod: &Value, at: &str| pod.pointer(at).and_then(Value::as_str).map(str::to_owned);
-        let all = self.raw_pods().await?;
-        let one = |pod| Some(Pod { name: text(pod, "/metadata/name")?, uid: text(pod, "/metadata/uid")? });
-        all.iter().map(one).collect::<Option<Vec<_>>>().context("a pod without name or UID")
-    }
-
-    async fn raw_pods(&self) -> Result<Vec<Value>> {
-        let (mut all, mut next) = (Vec::new(), String::new());
-        loop {
-            let path = format!("/api/v1/namespaces/{NAMESPACE}/pods?limit=500&labelSelector=app%3Dweb&continue={next}");
-            let mut page = self.bare.get(&path).await?;
-            match page["items"].take() {
-                Value::Array(items) => all.extend(items),
-                other => bail!("not a list: {other}"),
-            }
-            page["metadata"]["continue"].as_str().unwrap_or_default().clone_into(&mut next);
-            if next.is_empty() {
-                return Ok(all);
-            }
-        }
-    }
-
-    pub async fn remove(&self) -> Result<()> {
-        self.bare.delete(&format!("/api/v1/namespaces/{NAMESPACE}")).await
+    pub async fn settle(&self) -> Result<()> {
+        self.place.settled(&self.namespace, self.pods.len()).await.map(drop)
     }
 }
 
-/// The names of the workloads that have so many pods together, with the pods of each.
-fn workloads(pods: usize) -> impl Iterator<Item = (String, usize)> {
-    let name = |at: usize| if at == 0 { "web".to_owned() } else { format!("web-{at}") };
-    (0..pods.div_ceil(MOST)).map(move |at| (name(at), MOST.min(pods - at * MOST)))
+fn deployment(name: &str, pods: usize) -> Value {
+    json!({
+        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
+        "spec": {
+            "replicas": pods, "selector": {"matchLabels": {"app": name}},
+            "template": {
+                "metadata": {"labels": {"app": name}},
+                "spec": {"terminationGracePeriodSeconds": 0, "containers": [{
+                    "name": "app", "image": "kapr.test/busybox:1",
+                    "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "16Mi"}},
+                }]},
+            },
+        },
+    })
+}
+
+/// A pod that runs with what it asks for, and stays.
+fn at_rest(pod: &Value) -> Option<Pod> {
+    let (meta, status) = (&pod["metadata"], &pod["status"]);
+    let cpu = status["containerStatuses"][0]["resources"]["requests"]["cpu"].as_str()?;
+    let (name, uid) = (meta["name"].as_str()?.to_owned(), meta["uid"].as_str()?.to_owned());
+    let rests = status["observedGeneration"] == meta["generation"] && meta["deletionTimestamp"].is_null();
+    rests.then_some(Pod { name, uid, millicores: cpu.strip_suffix('m')?.parse().ok()? })
 }
 
 /// Runs to the end; fails with what it said when it does not end well.
@@ -171,7 +174,13 @@ pub fn run(command: &mut Command) -> Result<Duration> {
 }
 
 /// The middle one; of an even number, the upper.
-pub fn median(mut all: Vec<Duration>) -> Duration {
+pub fn median(all: impl IntoIterator<Item = Duration>) -> Duration {
+    let mut all = Vec::from_iter(all);
     all.sort();
     all.get(all.len() / 2).copied().unwrap_or_default()
+}
+
+/// So many for each of these.
+pub fn per(count: usize, of: usize) -> Result<f64> {
+    Ok(f64::from(u32::try_from(count)?) / f64::from(u32::try_from(of)?))
 }

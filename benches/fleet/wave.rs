@@ -7,95 +7,98 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 
 use crate::audit::{Asked, Mark, span};
-use crate::bare::{USER_AGENT, patch};
-use crate::place::{NAMESPACE, Place, Pod, median, run};
+use crate::bare::patch;
+use crate::memory::used;
+use crate::place::{Shop, median, per, run};
 use crate::say;
 
 /// Pods of the kubectl loops; what they take is scaled to the whole wave.
 const ONE_BY_ONE: usize = 60;
 const EIGHT_AT_ONCE: usize = 240;
 
-/// Another value each time, so that every patch changes something.
-struct Values(u32);
+/// A wave as the API server saw it.
+struct Wave {
+    /// From the first patch to the last answer.
+    patched: Duration,
+    /// From the first patch to the last report of a node.
+    applied: Duration,
+    of_kapr: Vec<Asked>,
+}
 
-impl Values {
-    fn next(&mut self) -> String {
-        self.0 = if self.0 >= 90 { 11 } else { self.0 + 1 };
-        format!("{}m", self.0)
+impl Wave {
+    async fn since(mark: &Mark, shop: &Shop<'_>) -> Result<Self> {
+        shop.settle().await?;
+        let mut asked = mark.since()?;
+        let patches = asked.iter().filter(|one| one.is_resize());
+        ensure!(patches.clone().count() == shop.pods.len(), "the audit log has not one patch for each pod");
+        let (patched, applied) = (span(patches), span(asked.iter().filter(|one| one.is_resize() || one.is_report())));
+        asked.retain(Asked::is_of_kapr);
+        Ok(Self { patched, applied, of_kapr: asked })
     }
 }
 
-/// `rounds`: each pair is measured that often, in turn, and the medians are compared.
-pub async fn measure(place: &Place, count: usize, rounds: usize) -> Result<()> {
-    place.scale(count).await?;
-    let mut values = Values(10);
-    let pods = place.pods().await?;
-    let loops = loops(place, &pods, &mut values).await?;
+/// `rounds`: each pair is measured that often, in turn. Means are compared: the server collects its garbage in some rounds and not
+/// in others, and a median would be that of either kind.
+pub async fn measure(shop: &Shop<'_>, rounds: usize) -> Result<()> {
+    let (place, count) = (shop.place, shop.pods.len());
+    let loops = loops(shop).await?;
+    shop.settle().await?;
     say(&format!("wave of {count} pods"))?;
     let (mut bares, mut waves, mut walls) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
-        place.settle(count).await?;
         let mark = Mark::now(place)?;
-        place.bare.wave(&pods, &values.next(), count).await?;
-        bares.push(wave_span(&mark, USER_AGENT, count).await?.0);
-        place.settle(count).await?;
+        place.bare.wave(&shop.namespace, &shop.pods, &shop.more_cpu()).await?;
+        let bare = Wave::since(&mark, shop).await?;
         let mark = Mark::now(place)?;
-        walls.push(run(&mut place.change("rollout", &values.next(), count)?)?);
-        let (wave, asked) = wave_span(&mark, "kubectl-kapr", count).await?;
+        let used = used(&mut shop.change("rollout", &shop.more_cpu())?)?;
+        let wave = Wave::since(&mark, shop).await?;
+        say(&format!(
+            "  patched {:.2?} (bare {:.2?}), applied {:.2?} (bare {:.2?}); {:.0} MB, {:.1?} of processor time",
+            wave.patched, bare.patched, wave.applied, bare.applied, used.peak, used.processor
+        ))?;
+        bares.push(bare);
         waves.push(wave);
-        if walls.len() == rounds {
-            requests(&asked, count)?;
-        }
+        walls.push(used.wall);
     }
-    let (bare, wave, wall) = (median(bares), median(waves), median(walls));
-    say(&format!(
-        "  patches {wave:.2?}, bare HTTP/2 client {bare:.2?}: ratio {:.2} (target <= 1.15); whole command {wall:.2?}",
-        wave.as_secs_f64() / bare.as_secs_f64()
-    ))?;
+    let compare = |name: &str, of: fn(&Wave) -> Duration| {
+        let mean =
+            |all: &[Wave]| u32::try_from(rounds.max(1)).map(|rounds| all.iter().map(of).sum::<Duration>() / rounds);
+        let (wave, bare) = (mean(&waves)?, mean(&bares)?);
+        say(&format!(
+            "  {name} in {wave:.2?}, by the bare client in {bare:.2?}: {:.2} (target <= 1.15)",
+            wave.div_duration_f64(bare)
+        ))
+    };
+    compare("patched", |wave| wave.patched)?;
+    compare("applied", |wave| wave.applied)?;
+    let wall = median(walls);
     for (name, time, target) in [("kubectl loop", loops.0, "<= 0.10"), ("xargs -P 8", loops.1, "< 1")] {
-        let ratio = wall.as_secs_f64() / time.as_secs_f64();
-        say(&format!("  whole command against {name} ({time:.1?}): {ratio:.3} (target {target})"))?;
+        let ratio = wall.div_duration_f64(time);
+        say(&format!("  whole command ({wall:.1?}) against {name} ({time:.1?}): {ratio:.3} (target {target})"))?;
     }
-    Ok(())
-}
-
-/// From the first patch to the last answer, and everything that was asked.
-async fn wave_span(mark: &Mark, agent: &str, count: usize) -> Result<(Duration, Vec<Asked>)> {
-    let begun = Instant::now();
-    loop {
-        let asked = mark.since(agent)?;
-        if asked.iter().filter(|one| one.is_resize()).count() >= count {
-            return Ok((span(asked.iter().filter(|one| one.is_resize())), asked));
-        }
-        // The log is written a moment after the answer.
-        ensure!(begun.elapsed() < Duration::from_secs(20), "the audit log has fewer patches than there are pods");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
-fn requests(asked: &[Asked], count: usize) -> Result<()> {
-    let writes = asked.iter().filter(|one| one.writes_record()).count();
-    let each = f64::from(u32::try_from(asked.len())?) / f64::from(u32::try_from(count)?);
+    let asked = &waves.last().context("no round")?.of_kapr;
+    let (each, writes) = (per(asked.len(), count)?, asked.iter().filter(|one| one.writes_record()).count());
     say(&format!("  requests per resized pod: {each:.3} (target <= 1.05); writes of the record: {writes}"))
 }
 
 /// What kubectl takes for the same patches, one by one and eight at once, scaled to all pods.
-async fn loops(place: &Place, pods: &[Pod], values: &mut Values) -> Result<(Duration, Duration)> {
+async fn loops(shop: &Shop<'_>) -> Result<(Duration, Duration)> {
+    let pods = &shop.pods;
     let all = u32::try_from(pods.len())?;
     let scale = |took: Duration, of: usize| Ok::<_, anyhow::Error>(took * all / u32::try_from(of)?);
     let kubectl = |pod: &str, body: String| {
-        let words = ["patch", "pod", pod, "-n", NAMESPACE, "--subresource", "resize", "-p"];
+        let words = ["patch", "pod", pod, "-n", &shop.namespace, "--subresource", "resize", "-p"];
         words.map(str::to_owned).into_iter().chain([body])
     };
-    let (few, value) = (&pods[..ONE_BY_ONE.min(pods.len())], values.next());
+    let (few, value) = (&pods[..ONE_BY_ONE.min(pods.len())], shop.more_cpu());
     let begun = Instant::now();
     for pod in few {
         run(Command::new("kubectl").args(kubectl(&pod.name, patch(&pod.uid, &value).to_string())))?;
     }
     let one_by_one = scale(begun.elapsed(), few.len())?;
-    place.settle(pods.len()).await?;
+    shop.settle().await?;
     let more = &pods[..EIGHT_AT_ONCE.min(pods.len())];
-    let mut body = patch("", &values.next());
+    let mut body = patch("", &shop.more_cpu());
     // xargs has one body for all.
     if let Some(object) = body.as_object_mut() {
         object.remove("metadata");

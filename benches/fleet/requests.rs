@@ -1,0 +1,76 @@
+//! What a rollout asks of the API server: beside its patches, in a pause, and where the server holds it back.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use crate::audit::{Asked, Mark};
+use crate::place::{Shop, per, run};
+use crate::say;
+
+/// Every request of the product: patches, those that name a workload, and the rest.
+pub fn tell(shop: &Shop<'_>, asked: &[Asked]) -> Result<()> {
+    let (patches, others): (Vec<_>, Vec<_>) =
+        asked.iter().filter(|one| one.is_of_kapr()).partition(|one| one.is_resize());
+    let (own, shared): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|one| one.object_ref.name.contains("web-") || one.uri.contains("%3Dweb-"));
+    say(&format!("  patches for each pod: {:.3}", per(patches.len(), shop.pods.len())?))?;
+    say(&format!("  for each workload: {:.1} ({})", per(own.len(), shop.workloads)?, by_kind(&own)))?;
+    say(&format!("  for all together: {} ({})", shared.len(), by_kind(&shared)))
+}
+
+fn by_kind(asked: &[&Asked]) -> String {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for one in asked {
+        let what = if one.object_ref.resource.is_empty() { &one.uri } else { &one.object_ref.resource };
+        *counts.entry((what, &one.verb)).or_default() += 1;
+    }
+    counts.iter().map(|((what, verb), count)| format!("{count} {verb} {what}")).collect::<Vec<_>>().join(", ")
+}
+
+/// All workloads at once, with a pause of a minute.
+pub async fn pause(shop: &Shop<'_>) -> Result<()> {
+    let mark = Mark::now(shop.place)?;
+    run(shop.change("rollout", &shop.more_cpu())?.args(["--pause", "1m", "--parallel", &shop.workloads.to_string()]))?;
+    shop.settle().await?;
+    say(&format!("{} workloads that pause for a minute", shop.workloads))?;
+    tell(shop, &mark.since()?)
+}
+
+/// A user to whom priority and fairness gives a few requests at once, and no queue.
+pub async fn limited(shop: &Shop<'_>) -> Result<()> {
+    const NAME: &str = "kapr-bench";
+    const FLOWS: &str = "flowcontrol.apiserver.k8s.io/v1";
+    let level = json!({"spec": {"type": "Limited", "limited": {
+        "nominalConcurrencyShares": 1, "borrowingLimitPercent": 0, "limitResponse": {"type": "Reject"},
+    }}});
+    let flow = json!({"spec": {"priorityLevelConfiguration": {"name": NAME}, "matchingPrecedence": 500, "rules": [{
+        "subjects": [{"kind": "User", "user": {"name": NAME}}],
+        "resourceRules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"], "clusterScope": true}],
+    }]}});
+    let rights = json!({
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"kind": "User", "name": NAME}],
+    });
+    for (version, kind, mut object) in [
+        ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", rights),
+        (FLOWS, "PriorityLevelConfiguration", level),
+        (FLOWS, "FlowSchema", flow),
+    ] {
+        (object["apiVersion"], object["kind"], object["metadata"]) =
+            (version.into(), kind.into(), json!({"name": NAME}));
+        shop.place.bare.apply(&format!("/apis/{version}/{}s/{NAME}", kind.to_lowercase()), &object).await?;
+    }
+    run(Command::new("kubectl").args(["wait", "flowschema", NAME, "--for=condition=Dangling=False"]))?;
+    let mark = Mark::now(shop.place)?;
+    let took = run(shop.change("rollout", &shop.more_cpu())?.args(["--as", NAME]))?;
+    shop.settle().await?;
+    let refused = mark.since()?.iter().filter(|one| one.is_of_kapr() && one.response_status.code == 429).count();
+    ensure!(refused > 0, "the server has held nothing back");
+    say(&format!(
+        "{} pods under priority and fairness: {took:.1?}, {refused} requests answered with 429",
+        shop.pods.len()
+    ))
+}
