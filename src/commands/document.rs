@@ -1,21 +1,21 @@
 //! What a reading command prints: a value as JSON or YAML, and the width that a table has.
 
+use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
-
-use serde_json::Value;
 
 use super::flags::OutputFormat;
 use super::session::{Session, print};
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
+use crate::render::document::Document;
 use crate::render::jsonpath;
 use crate::render::text::{clean, fold_lines, json};
 
 /// Prints what was read: as the document that the format wants, or else as `text`, for people. That is told whether it may
 /// be wide, and how many columns there are; with nothing to show, it says so on stderr and is empty.
-pub fn show(
+pub fn show<'a, D: Into<Document<'a>>>(
     session: &Session,
-    value: impl FnOnce() -> Value,
+    value: impl FnOnce() -> D,
     text: impl FnOnce(bool, usize) -> String,
 ) -> CommandResult {
     let format = &session.output.output;
@@ -25,12 +25,15 @@ pub fn show(
 }
 
 /// The value as the format wants it; `None` for the formats that are for people.
-pub fn document(format: &OutputFormat, value: impl FnOnce() -> Value) -> CommandResult<Option<String>> {
+pub fn document<'a, D: Into<Document<'a>>>(
+    format: &OutputFormat,
+    value: impl FnOnce() -> D,
+) -> CommandResult<Option<String>> {
     match format {
-        OutputFormat::Json => Ok(Some(json(&format!("{:#}\n", value())).into_owned())),
-        OutputFormat::Yaml => yaml(&value()).map(Some),
+        OutputFormat::Json => Ok(Some(escaped(&value().into()))),
+        OutputFormat::Yaml => yaml(&value().into()).map(Some),
         OutputFormat::JsonPath(template) => {
-            let text = jsonpath::print(template, &value());
+            let text = jsonpath::print(template, &value().into().tree());
             text.map(|text| Some(harmless(&text))).map_err(|why| CommandError::usage(format!("-o jsonpath: {why}")))
         }
         OutputFormat::Table | OutputFormat::Wide | OutputFormat::Name | OutputFormat::Html | OutputFormat::Markdown => {
@@ -45,11 +48,17 @@ fn harmless(text: &str) -> String {
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-fn yaml(value: &Value) -> CommandResult<String> {
+/// JSON with nothing in it that a terminal obeys.
+fn escaped(value: &Document<'_>) -> String {
+    let text = value.lines();
+    if let Cow::Owned(escaped) = json(&text) { escaped } else { text }
+}
+
+pub fn yaml(value: &Document<'_>) -> CommandResult<String> {
     let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     // Where a text holds what a terminal could obey, the document is JSON with escapes, which is YAML too.
     let plain = text.lines().all(|line| clean(line) == line);
-    Ok(if plain { text } else { json(&format!("{value:#}\n")).into_owned() })
+    Ok(if plain { text } else { escaped(value) })
 }
 
 /// Stdout for the summary of a run: a terminal gets it in lines of its width, a program as it is.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 
 use super::flags::OutputFormat;
 use super::screen::Screen;
@@ -41,21 +42,17 @@ pub async fn one(session: &Session, reader: &KubeReader<'_>, workload: WorkloadV
 /// One document for each change.
 async fn documents(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     let (context, yaml) = (session.connection.context.as_deref(), session.output.output == OutputFormat::Yaml);
-    let mut told = Value::Null;
+    let mut told = None;
     let mut failed = None;
     let mut show = |status: &Status, now: Timestamp, _: Option<&WorkloadView>| {
-        let value = status_json::json(&StatusView { context, status, now });
-        let mut compared = value.clone();
+        let view = StatusView { context, status, now };
+        let mut compared = status_json::json(&view);
         // A renewed lease is no change.
-        compared["holder"]["renewedAt"] = Value::Null;
-        if compared != told {
-            told = compared;
-            let text = if yaml {
-                document::document(&OutputFormat::Yaml, || value)
-                    .map(|text| format!("---\n{}", text.unwrap_or_default()))
-            } else {
-                Ok(format!("{value}\n"))
-            };
+        compared.fields["holder"]["renewedAt"] = Value::Null;
+        let compared = Sha256::digest(compared.line());
+        if told.replace(compared) != Some(compared) {
+            let value = status_json::json(&view);
+            let text = if yaml { document::yaml(&value).map(|text| format!("---\n{text}")) } else { Ok(value.line()) };
             if let Err(error) = text.and_then(|text| print(&text)) {
                 failed = Some(error);
                 return ControlFlow::Break(());

@@ -6,6 +6,7 @@
 pub mod adopt;
 mod change;
 pub mod commit_message;
+pub mod document;
 pub mod evict;
 pub mod fleet;
 pub mod history_view;

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
+use super::document::Document;
 use super::page::Page;
 use super::table::{Column, Cut, Table};
 use super::{past_view, text};
@@ -339,14 +340,14 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
 }
 
 /// The whole plan: nothing is grouped or left out.
-pub fn json(view: &PlanView<'_>) -> Value {
+pub fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
     let plan = &view.facts.plan;
     let eligible = plan.eligible().count();
     let refused = view.facts.refused().map(|(asked, refusal)| {
         json!({"pod": asked.pod, "pods": asked.pods.len(), "code": refusal.code(), "message": refusal.to_string()})
     });
     let revision = view.decided.revision();
-    json!({
+    let fields = json!({
         "kind": "Plan",
         "context": view.context,
         "workload": view.facts.workload.reference,
@@ -354,7 +355,6 @@ pub fn json(view: &PlanView<'_>) -> Value {
         "target": view.decided.recommendation.containers(),
         "policy": view.facts.policy(view.decided).kept(),
         "steps": plan.steps.iter().map(|s| json!({"share": s.share, "pods": s.pods})).collect::<Vec<_>>(),
-        "pods": plan.pods.iter().map(pod_json).collect::<Vec<_>>(),
         "oneWay": plan.one_way().into_iter().map(|o| with_message(json!(o), o)).collect::<Vec<_>>(),
         "denied": view.facts.record.denial(&revision),
         "serverRefused": refused.collect::<Vec<_>>(),
@@ -375,7 +375,8 @@ pub fn json(view: &PlanView<'_>) -> Value {
             "inNoStep": plan.beyond_steps(),
             "refused": plan.pods.len() - eligible,
         },
-    })
+    });
+    Document::with_pods(fields, &plan.pods, pod_json)
 }
 
 fn pod_json(pod: &PodPlan) -> Value {

@@ -55,7 +55,7 @@ fn what_the_server_refuses_is_told_and_made_safe() {
     let text = view(11, pictures::ONE, std::slice::from_ref(&refused), |view| table(view, false, usize::MAX));
     assert!(text.contains("server     pod payments-0 (and 8 like it): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
     assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would refuse 9 of those to change\n"));
-    let json = view(11, pictures::ONE, &[refused], |view| json(view).to_string());
+    let json = view(11, pictures::ONE, &[refused], |view| json(view).line());
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["serverRefused"][0]["code"], "resource-quota");
     assert_eq!(json["counts"]["toChange"], 8);

@@ -2,15 +2,16 @@
 
 use serde_json::{Value, json};
 
+use super::document::Document;
 use super::status_view::{StatusView, is_held, last_finished, verbs};
 use crate::core::journal::{Run, Stage};
 use crate::core::lock::readable;
 use crate::core::status::{Operator, PodStatus, Status, command, ending_word, state_since, state_word, step_of};
 
 /// The whole picture: no pod is left out.
-pub fn json(view: &StatusView<'_>) -> Value {
+pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
     let status = view.status;
-    json!({
+    let fields = json!({
         "kind": "Status",
         "context": view.context,
         "workload": status.workload,
@@ -18,7 +19,6 @@ pub fn json(view: &StatusView<'_>) -> Value {
         "foreignRecord": status.foreign_record,
         "holder": holder_json(&status.operator),
         "run": status.record.run.as_ref().map(|run| run_json(status, run)),
-        "pods": status.pods.iter().map(|pod| pod_json(status, pod)).collect::<Vec<_>>(),
         "persistence": persistence_json(status),
         "lastFinished": last_finished(status).map(|run| json!({
             "run": run.started.run,
@@ -27,7 +27,8 @@ pub fn json(view: &StatusView<'_>) -> Value {
             "endedAt": run.ended,
         })),
         "denied": status.record.folded.denied.keys().collect::<Vec<_>>(),
-    })
+    });
+    Document::with_pods(fields, &status.pods, |pod| pod_json(status, pod))
 }
 
 fn persistence_json(status: &Status) -> Value {

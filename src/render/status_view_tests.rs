@@ -100,7 +100,7 @@ fn json_names_every_pod_with_its_values() {
     let (scribe, pods) = pictures::deferred(500, pictures::ONE);
     let now = pictures::at(scribe.now);
     let status = pictures::picture(scribe.record, pods, pictures::held(), now);
-    let json = status_json::json(&StatusView { context: None, status: &status, now });
+    let json = status_json::json(&StatusView { context: None, status: &status, now }).tree();
     assert_eq!(json["pods"].as_array().unwrap().len(), 500);
     assert_eq!(json["run"]["waiting"]["reason"], "Deferred");
     assert_eq!(json["holder"]["atWork"], true);

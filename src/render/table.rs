@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use comfy_table::presets::NOTHING;
-
 use super::text;
 
 /// A table with columns that are always shown and columns of `-o wide`.
@@ -112,16 +110,10 @@ impl Table {
 impl fmt::Display for Table {
     /// Lines that end in a newline; the heads alone where there is no row.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table = comfy_table::Table::new();
-        table.load_style(NOTHING);
-        table.set_header(self.visible().map(|index| self.columns[index].head));
-        for row in &self.rows {
-            table.add_row(self.visible().map(|index| row.get(index).map_or(NONE, String::as_str)));
-        }
-        for column in table.column_iter_mut() {
-            column.set_padding((0, u16::try_from(GAP).unwrap_or(2)));
-        }
-        for line in table.lines() {
+        let widths = self.visible().map(|index| (index, self.column_width(index) + GAP)).collect::<Vec<_>>();
+        let heads = self.columns.iter().map(|column| column.head.to_owned()).collect();
+        for row in std::iter::once(&heads).chain(&self.rows) {
+            let line = widths.iter().map(|(index, width)| text::pad(&row[*index], *width)).collect::<String>();
             writeln!(f, "{}", line.trim_end())?;
         }
         Ok(())

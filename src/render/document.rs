@@ -1,0 +1,84 @@
+//! A document for programs. As a tree of values a pod takes 5 kB, so each is made when it is written.
+
+use serde::ser::SerializeMap as _;
+use serde::{Serialize, Serializer};
+use serde_json::Value;
+
+const PODS: &str = "pods";
+
+pub struct Document<'a> {
+    /// Everything but the pods.
+    pub fields: Value,
+    pods: Option<Pods<'a>>,
+}
+
+struct Pods<'a> {
+    count: usize,
+    each: Box<dyn Fn(usize) -> Value + 'a>,
+}
+
+impl From<Value> for Document<'_> {
+    fn from(fields: Value) -> Self {
+        Self { fields, pods: None }
+    }
+}
+
+impl<'a> Document<'a> {
+    /// An object that also has `pods`.
+    pub fn with_pods<P>(mut fields: Value, pods: &'a [P], each: impl Fn(&P) -> Value + 'a) -> Self {
+        // It keeps their place in the order of the names.
+        fields[PODS] = Value::Null;
+        Self { fields, pods: Some(Pods { count: pods.len(), each: Box::new(move |at| each(&pods[at])) }) }
+    }
+
+    /// JSON in one line.
+    pub fn line(&self) -> String {
+        serde_json::to_string(self).expect("values are JSON") + "\n"
+    }
+
+    /// JSON with a line for each value.
+    pub fn lines(&self) -> String {
+        serde_json::to_string_pretty(self).expect("values are JSON") + "\n"
+    }
+
+    /// All of it at once, to search in.
+    pub fn tree(&self) -> Value {
+        serde_json::to_value(self).expect("values are JSON")
+    }
+}
+
+impl Serialize for Document<'_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let (Some(pods), Some(fields)) = (&self.pods, self.fields.as_object()) else {
+            return self.fields.serialize(to);
+        };
+        let mut map = to.serialize_map(Some(fields.len()))?;
+        for (name, value) in fields {
+            if name == PODS { map.serialize_entry(name, pods) } else { map.serialize_entry(name, value) }?;
+        }
+        map.end()
+    }
+}
+
+impl Serialize for Pods<'_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq((0..self.count).map(&self.each))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[rstest]
+    fn it_is_written_like_the_whole_tree(#[values(0, 2)] count: usize) {
+        let pods = &[json!({"name": "a"}), json!({"name": "b"})][..count];
+        let document = Document::with_pods(json!({"kind": "Plan", "steps": [1]}), pods, Value::clone);
+        let whole = json!({"kind": "Plan", "pods": pods, "steps": [1]});
+        assert_eq!((document.line(), document.lines()), (format!("{whole}\n"), format!("{whole:#}\n")));
+        assert_eq!(serde_saphyr::to_string(&document).unwrap(), serde_saphyr::to_string(&whole).unwrap());
+    }
+}
