@@ -27,6 +27,9 @@ fn http(status: &str, header: &str, body: &str) -> Vec<u8> {
         .into_bytes()
 }
 
+/// A connection that breaks is tried again as long as there is time.
+const IMPATIENT: &str = "--request-timeout=3s";
+
 const JSON: &str = "Content-Type: application/json";
 
 #[rstest]
@@ -67,11 +70,11 @@ fn not_an_api_server(#[case] answer: Vec<u8>, #[case] words: &str) {
     let desk = Desk::new();
     let server = format!("http://{}", answering(answer));
     for command in [&["status"][..], &["plan", "deploy/web", "--set=a=requests.cpu=1"], &["resume", "deploy/web"]] {
-        let ended = desk.run(&[command, &["--server", &server]].concat());
+        let ended = desk.run(&[command, &["--server", &server, IMPATIENT]].concat());
         ended.refused(1, &["cannot read the server version", words, "hint: `kubectl cluster-info`"]);
         assert!(!ended.stderr.contains("hunter"), "{}", ended.stderr);
     }
-    let checked = desk.run(&["check", "--server", &server]);
+    let checked = desk.run(&["check", "--server", &server, IMPATIENT]);
     assert_eq!(checked.code, Some(7));
     assert!(checked.stdout.contains(words), "{}", checked.stdout);
     super::process::harmless(&checked.stdout);

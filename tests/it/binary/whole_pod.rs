@@ -47,8 +47,9 @@ async fn what_was_made_of_the_containers_goes_with_them_and_comes_back() {
 async fn what_the_template_names_stays_and_has_to_hold_the_change() {
     let desk = Desk::new();
     let cluster = cluster(&desk, "{requests: {cpu: 200m}, limits: {memory: 256Mi}}").await;
-    let rollout =
-        |set: &str| desk.run(&["rollout", "deploy/web", "-n", "shop", "--yes", "--steps=100%", "--pause=0s", set]);
+    let rollout = |set: &str| {
+        desk.run(&["rollout", "deploy/web", "-n", "shop", "--yes", "--steps=100%", "--pause=0s", "--min-ready=0s", set])
+    };
     rollout("--set=app=limits.memory=512Mi").refused(
         7,
         &[
