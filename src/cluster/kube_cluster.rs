@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use futures::stream::BoxStream;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Api;
 use kube::api::{ListParams, PatchParams};
@@ -21,9 +23,11 @@ use super::pod_watch;
 use super::pods_api::PodsApi;
 use super::preempted;
 use super::seen_pod::{Names, SeenPod};
+use super::shared_nodes::SharedNodes;
 use super::shared_pods::SharedPods;
 use super::shared_workloads::SharedWorkloads;
 use super::translate::{pod_view, resize_patch};
+use super::watched::Watched;
 use super::workloads;
 use super::{Cluster, ClusterError, FIELD_MANAGER, Listing, PodChange, Resized, WORKLOAD_MANAGER, WriteMode};
 use crate::core::limit_range::LimitRange;
@@ -46,6 +50,8 @@ pub struct KubeCluster {
     pub workload_manager: String,
     pub(super) names: Names,
     pub rooms: Rooms,
+    /// Watched where the nodes are shared, from the first question on.
+    preemptions: Arc<OnceLock<Watched<Event>>>,
     /// By namespace.
     gathered: Arc<Mutex<BTreeMap<String, Arc<Gathered>>>>,
 }
@@ -68,8 +74,14 @@ impl KubeCluster {
                 .to_owned(),
             names: Names::default(),
             rooms: Rooms::default(),
+            preemptions: Arc::default(),
             gathered: Arc::default(),
         }
+    }
+
+    /// From now on the nodes, and who had to leave them, are seen once for so many workloads.
+    pub fn gather_around(&self, workloads: usize) {
+        self.rooms.shared.get_or_init(|| SharedNodes::new(self.read.clone(), workloads));
     }
 
     /// From now on the pods and Deployments of this namespace are watched once: for who glances at them, and for every run.
@@ -89,20 +101,8 @@ impl KubeCluster {
         self.gathered(namespace).is_some()
     }
 
-    /// The workload as it was seen last, where it is watched with others; else as it is.
-    pub async fn glance(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
-        if reference.kind == WorkloadKind::Deployment
-            && let Some(gathered) = self.gathered(&reference.namespace)
-        {
-            let shared = gathered.workloads.get_or_init(|| SharedWorkloads::new(&self.watch, &reference.namespace));
-            if let Some(found) = shared.deployment(&reference.name).await {
-                return Ok(Some(found));
-            }
-        }
-        self.workload(reference).await
-    }
-
-    /// The same of its pods. A run begins with a list of its own: what it finds is what a rollback goes back to.
+    /// The pods of a workload as they were seen last, where they are watched with others.
+    /// A run begins with a list of its own: what it finds is what a rollback goes back to.
     pub async fn glance_at_pods(&self, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
         if let Some(gathered) = self.gathered(&workload.reference.namespace)
             && let Some(pods) = gathered.pods.pods(&workload.selector).await
@@ -136,6 +136,18 @@ impl KubeCluster {
 impl Cluster for KubeCluster {
     async fn workload(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         workloads::read(&self.read, reference).await
+    }
+
+    async fn glance(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+        if reference.kind == WorkloadKind::Deployment
+            && let Some(gathered) = self.gathered(&reference.namespace)
+        {
+            let shared = gathered.workloads.get_or_init(|| SharedWorkloads::new(&self.watch, &reference.namespace));
+            if let Some(found) = shared.deployment(&reference.name).await {
+                return Ok(Some(found));
+            }
+        }
+        self.workload(reference).await
     }
 
     async fn rivals(&self, reference: &WorkloadRef) -> Vec<Rival> {
@@ -201,7 +213,8 @@ impl Cluster for KubeCluster {
         by: &[PodUid],
         since: Timestamp,
     ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
-        preempted::preempted(&self.read, namespace, by, since).await
+        let watched = self.rooms.shared.get().map(|_| self.preemptions.get_or_init(|| preempted::watch(&self.watch)));
+        preempted::preempted(&self.read, watched, namespace, by, since).await
     }
 
     async fn budget(&self, workload: &WorkloadView) -> Result<Budget, ClusterError> {
@@ -283,6 +296,10 @@ fn refusal(status: &Status, mode: WriteMode) -> ResizeAnswer {
         Meaning::WebhookSilent if mode == WriteMode::DryRun => ResizeAnswer::Refused { message },
         // The engine reads the pod before anything is sent again.
         Meaning::Lost => ResizeAnswer::Lost { message },
+        Meaning::Busy if status.code == 429 => {
+            let seconds = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);
+            ResizeAnswer::TooMany { message, wait: Duration::from_secs(seconds.max(1).into()) }
+        }
         Meaning::WebhookSilent | Meaning::Conflict | Meaning::Busy => ResizeAnswer::Busy { message },
     }
 }

@@ -7,12 +7,11 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use http::header::{CONTENT_TYPE, DATE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT, WARNING};
+use http::header::{CONTENT_TYPE, DATE, HeaderMap, HeaderName, HeaderValue, USER_AGENT, WARNING};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use jiff::{SignedDuration, Timestamp};
 use kube::client::Body;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tower::BoxError;
 
@@ -21,6 +20,7 @@ use super::explain::{self, CallError};
 use super::protobuf::{self, PROTOBUF};
 use super::recent::Recent;
 use super::shared;
+use super::turns::{Turns, is_first, is_passing, retry_pause};
 use super::warnings;
 
 /// Makes a new client from the kubeconfig as it is now.
@@ -87,7 +87,7 @@ pub struct Link {
     hooks: Hooks,
     seen_warnings: Mutex<BTreeSet<String>>,
     clock_skew: Mutex<Option<SignedDuration>>,
-    turns: Semaphore,
+    turns: Turns,
     /// Only where many workloads are worked on.
     shared: OnceLock<Recent<String, Response<Body>>>,
 }
@@ -97,11 +97,6 @@ pub struct Link {
 const RENEWAL_PAUSE: Duration = Duration::from_secs(30);
 /// Reads are sent at most this often.
 const READ_ATTEMPTS: u32 = 6;
-const FIRST_RETRY: Duration = Duration::from_millis(200);
-/// So many calls that are no watches are on their way at once, however many workloads this process works on.
-const AT_ONCE: usize = 100;
-/// No wait between two reads is longer, whatever `Retry-After` says: it may say a day.
-const LONGEST_RETRY: Duration = Duration::from_secs(5);
 
 const KUBECTL_COMMAND: HeaderName = HeaderName::from_static("kubectl-command");
 const KUBECTL_SESSION: HeaderName = HeaderName::from_static("kubectl-session");
@@ -130,7 +125,7 @@ impl Link {
             hooks: invocation.hooks,
             seen_warnings: Mutex::default(),
             clock_skew: Mutex::default(),
-            turns: Semaphore::new(AT_ONCE),
+            turns: Turns::new(),
             shared: OnceLock::new(),
         })
     }
@@ -185,7 +180,9 @@ impl Link {
     async fn call(&self, mode: Mode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let shared = self.shared.get().filter(|_| mode == Mode::Read);
         match shared.and_then(|shared| Some((shared, shared::question(&request)?))) {
-            Some((shared, question)) => shared.ask(question, shared::copy, self.ask(mode, request)).await,
+            Some((shared, question)) => {
+                shared.ask(question, shared::holds_for(&request), shared::copy, self.ask(mode, request)).await
+            }
             None => self.ask(mode, request).await,
         }
     }
@@ -279,13 +276,15 @@ impl Link {
         deadline: Option<Instant>,
     ) -> Result<Response<Body>, BoxError> {
         // Within the deadline: what was decided long ago must not be sent.
-        let _turn = if is_first(&request) { None } else { Some(self.turns.acquire().await?) };
+        let waits = !is_first(&request);
+        let _turn = if waits { self.turns.take().await } else { None };
         let repeats = mode == Mode::Read && (request.method() == Method::GET || stores_nothing(&request));
         let mut attempt = 0;
         loop {
             attempt += 1;
             let again = copy(&request).filter(|_| repeats && attempt < READ_ATTEMPTS);
-            let outcome = self.once(request).await;
+            let once = self.once(request);
+            let outcome = if repeats && waits { self.turns.read(once).await } else { once.await };
             let pause = match &outcome {
                 Ok(answer) if is_passing(answer.status()) => retry_pause(answer.headers(), attempt),
                 // A server that cannot be reached is told at once; a connection that broke is worth another try.
@@ -446,11 +445,6 @@ pub(super) fn is_stream(request: &Request<Body>) -> bool {
     asks("watch") || asks("follow") || request.headers().contains_key(http::header::UPGRADE)
 }
 
-/// The lease and the record wait for no turn: without them nothing may go on.
-fn is_first(request: &Request<Body>) -> bool {
-    ["/leases/", "/configmaps/"].iter().any(|part| request.uri().path().contains(part))
-}
-
 /// Reviews ("who am I", "may I") are created and kept nowhere.
 fn stores_nothing(request: &Request<Body>) -> bool {
     let path = request.uri().path();
@@ -467,16 +461,4 @@ fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
         _ => true,
     };
     ends || bytes.is_empty()
-}
-
-/// What passes by itself: too much at once, a restart, a lost leader of etcd behind the server.
-const fn is_passing(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 429 | 500 | 502 | 503 | 504)
-}
-
-/// What the server asks for, else doubling from [`FIRST_RETRY`]; never more than [`LONGEST_RETRY`].
-fn retry_pause(headers: &HeaderMap, attempt: u32) -> Duration {
-    let asked = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(|value| value.parse().ok());
-    let own = FIRST_RETRY * 2_u32.saturating_pow(attempt - 1);
-    asked.map_or(own, Duration::from_secs).max(own).min(LONGEST_RETRY)
 }

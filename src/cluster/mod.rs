@@ -23,6 +23,7 @@ mod plugin;
 mod pods_api;
 mod preempted;
 mod transport;
+mod turns;
 
 pub mod assignments;
 pub mod budgets;
@@ -43,6 +44,7 @@ pub mod link;
 pub mod names;
 pub mod node_scalers;
 pub mod nodes;
+mod pod_events;
 mod pod_fields;
 pub mod pod_watch;
 pub mod policies;
@@ -50,12 +52,13 @@ mod protobuf;
 pub mod proxy;
 pub mod quotas;
 pub mod reach;
-mod recent;
+pub mod recent;
 pub mod rights;
 pub mod scalers;
 pub mod seen_pod;
 mod seen_workload;
 mod shared;
+mod shared_nodes;
 mod shared_pods;
 mod shared_workloads;
 pub mod started;
@@ -64,6 +67,7 @@ pub mod translate;
 pub mod trust;
 pub mod version;
 pub mod warnings;
+pub mod watched;
 pub mod workloads;
 
 pub use kube_cluster::KubeCluster;
@@ -79,6 +83,12 @@ pub const WORKLOAD_MANAGER: &str = "kapr";
 pub trait Cluster: policies::Policies + adoptions::Adoptions {
     /// The workload as it is; `None` when there is none of that name.
     fn workload(
+        &self,
+        reference: &WorkloadRef,
+    ) -> impl Future<Output = Result<Option<WorkloadView>, ClusterError>> + Send;
+
+    /// The same as it was seen last, where it is watched with others.
+    fn glance(
         &self,
         reference: &WorkloadRef,
     ) -> impl Future<Output = Result<Option<WorkloadView>, ClusterError>> + Send;

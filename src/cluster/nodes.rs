@@ -1,6 +1,7 @@
 //! What nodes can give and who is on them, as far as we may see. A right that is missing leaves things out.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Node;
@@ -13,40 +14,50 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::pods_api::PodsApi;
-use super::recent::Recent;
+use super::recent::{A_MOMENT, Recent};
 use super::seen_pod::{Block, Container, ContainerStatus, Meta, Quantities, SeenPod};
+use super::shared_nodes::SharedNodes;
 use super::{node_scalers, workloads};
 use crate::core::footprint::footprint;
 use crate::core::pod::{ContainerRole, PodUid};
 use crate::core::resources::{Amounts, Resources};
-use crate::core::room::{NodeRoom, Tenant};
+use crate::core::room::{Detail, NodeRoom, Tenant};
 
 /// So many nodes are asked about at once.
 const AT_ONCE: usize = 10;
 
 /// Nodes as they were read a moment ago. Workloads of a fleet are on the same ones, and to read the hundred pods of each takes long.
 #[derive(Clone, Default)]
-pub struct Rooms(Arc<Recent<Question, NodeRoom>>);
+pub struct Rooms {
+    recent: Arc<Recent<Question, NodeRoom>>,
+    /// Only for many workloads.
+    pub(super) shared: Arc<OnceLock<SharedNodes>>,
+}
 
 /// The node, and the namespace whose budgets may be all that can be read, where it is to be known who makes room.
-type Question = (Arc<str>, Option<String>);
+type Question = (Arc<str>, Detail, Option<String>);
 
 impl Rooms {
-    /// The nodes of these names that may be read. `who_leaves`: also what decides who makes room for others.
-    pub async fn read(
-        &self,
-        client: &Client,
-        namespace: &str,
-        names: Vec<Arc<str>>,
-        who_leaves: bool,
-    ) -> Vec<NodeRoom> {
+    /// The nodes of these names that may be read.
+    pub async fn read(&self, client: &Client, namespace: &str, names: Vec<Arc<str>>, detail: Detail) -> Vec<NodeRoom> {
+        let mut known = match self.shared.get() {
+            Some(shared) => shared.rooms(&names, detail).await.unwrap_or_default(),
+            None => BTreeMap::new(),
+        };
+        let who_leaves = detail == Detail::WhoLeaves;
         let budgets = if who_leaves { budgets(client, namespace).await } else { Vec::new() };
         let asked = futures::stream::iter(names).map(|name| {
-            let question = (Arc::clone(&name), who_leaves.then(|| namespace.to_owned()));
-            let room = room(client, namespace, name, &budgets, who_leaves);
+            let known = known.remove(&name);
+            let question = (Arc::clone(&name), detail, who_leaves.then(|| namespace.to_owned()));
+            let room = room(client, namespace, name, &budgets, detail);
             // Who sees the pods of one namespace only sees others in the next.
-            let copy = |room: &NodeRoom| room.sees_all.then(|| room.clone());
-            async move { self.0.ask(question, copy, async { room.await.ok_or(()) }).await.ok() }
+            let copy = move |room: &NodeRoom| (room.sees_all || detail == Detail::Size).then(|| room.clone());
+            async move {
+                if known.is_some() {
+                    return known;
+                }
+                self.recent.ask(question, A_MOMENT, copy, async { room.await.ok_or(()) }).await.ok()
+            }
         });
         asked.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
     }
@@ -67,16 +78,18 @@ async fn room(
     namespace: &str,
     name: Arc<str>,
     budgets: &[PodDisruptionBudget],
-    who_leaves: bool,
+    detail: Detail,
 ) -> Option<NodeRoom> {
     // As JSON: a field that decides here is newer than the types.
     let request = Request::new(Node::url_path(&(), None)).get(&name, &GetParams::default()).ok()?;
+    let node = async { empty_room(&client.request(request).await.ok()?) };
+    if detail == Detail::Size {
+        return node.await;
+    }
     let here = ListParams::default().fields(&format!("spec.nodeName={name}"));
     let all = PodsApi::everywhere(client);
-    let (node, everywhere) = tokio::join!(client.request::<Value>(request), all.list(&here));
-    let node = node.ok()?;
-    let allocatable = Quantities::deserialize(&node["status"]["allocatable"]).ok()?.amounts();
-    let spares = &node["spec"]["podPreemptionPolicy"]["disableResizePreemption"];
+    let (node, everywhere) = tokio::join!(node, all.list(&here));
+    let node = node?;
     let sees_all = everywhere.is_ok();
     let pods = match everywhere {
         Ok(pods) => pods,
@@ -84,7 +97,7 @@ async fn room(
         Err(_) => PodsApi::new(client, namespace).list(&here).await.ok()?,
     };
     let mut tenants = pods.items.iter().flatten().filter_map(|pod| tenant(pod, budgets)).collect::<Vec<_>>();
-    if who_leaves {
+    if detail == Detail::WhoLeaves {
         let coming = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
         let coming = all.list(&coming).await.ok().and_then(|found| found.items).unwrap_or_default();
         let coming = coming.iter().filter_map(|pod| tenant(pod, &[]));
@@ -92,8 +105,18 @@ async fn room(
     }
     let allowed = |budget: &PodDisruptionBudget| budget.status.as_ref().and_then(|status| status.disruptions_allowed);
     let budgets = budgets.iter().map(|budget| allowed(budget).unwrap_or_default().into()).collect();
-    let (spares, scaler) = (is_set(spares), node_scalers::of_node(&node));
-    Some(NodeRoom { name, allocatable, tenants, sees_all, spares, budgets, scaler })
+    Some(NodeRoom { tenants, sees_all, budgets, ..node })
+}
+
+/// What a node says of itself.
+pub(super) fn empty_room(node: &Value) -> Option<NodeRoom> {
+    Some(NodeRoom {
+        name: node["metadata"]["name"].as_str()?.into(),
+        allocatable: Quantities::deserialize(&node["status"]["allocatable"]).ok()?.amounts(),
+        spares: is_set(&node["spec"]["podPreemptionPolicy"]["disableResizePreemption"]),
+        scaler: node_scalers::of_node(node),
+        ..NodeRoom::default()
+    })
 }
 
 /// As the scheduler reads a budget: an empty selector covers nobody.

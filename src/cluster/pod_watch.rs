@@ -7,10 +7,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, StreamExt};
-use kube::api::{WatchEvent, WatchParams};
+use kube::api::WatchParams;
 use tokio::time::Instant;
 
 use super::kube_cluster::{View, list_pods};
+use super::pod_events::{Event, Events};
 use super::pods_api::PodsApi;
 use super::seen_pod::{Names, SeenPod};
 use super::{ClusterError, Listing, PodChange};
@@ -37,8 +38,6 @@ const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
 /// After so many watches in a row that ended without having said anything, pods are listed again: something in between
 /// ends them before the news comes through, and lists do come through.
 const MOST_EMPTY: u32 = 3;
-
-type Events = BoxStream<'static, kube::Result<WatchEvent<SeenPod>>>;
 
 enum State {
     /// List everything and start from its version.
@@ -164,27 +163,27 @@ impl<P: Send + 'static> Watch<P> {
         let silence = Duration::from_secs(u64::from(WATCH_SECONDS) + 20);
         let next = tokio::time::timeout(silence, events.next());
         let event = next.await.unwrap_or_default();
-        if matches!(event, Some(Ok(WatchEvent::Added(_) | WatchEvent::Modified(_) | WatchEvent::Deleted(_)))) {
+        if matches!(event, Some(Ok(Event::Seen(_) | Event::Deleted(_)))) {
             self.empty = 0;
         }
         match event {
             None | Some(Err(_)) => self.ended(version, opened),
-            Some(Ok(WatchEvent::Added(pod) | WatchEvent::Modified(pod))) => {
+            Some(Ok(Event::Seen(pod))) => {
                 remember(&mut version, &pod);
                 self.ready.extend((self.view)(&pod, &self.names).map(PodChange::Seen));
                 State::Watching { version, events, opened }
             }
-            Some(Ok(WatchEvent::Deleted(pod))) => {
+            Some(Ok(Event::Deleted(pod))) => {
                 remember(&mut version, &pod);
                 self.ready.extend(pod.metadata.uid.as_deref().map(|uid| PodChange::Deleted(PodUid::new(uid))));
                 State::Watching { version, events, opened }
             }
-            Some(Ok(WatchEvent::Bookmark(bookmark))) => {
-                version = bookmark.metadata.resource_version;
+            Some(Ok(Event::Bookmark(bookmark))) => {
+                remember(&mut version, &bookmark);
                 State::Watching { version, events, opened }
             }
             // 410 Expired and everything else that the server says inside a watch: begin again with a list.
-            Some(Ok(WatchEvent::Error(status))) => {
+            Some(Ok(Event::Failed(status))) => {
                 if status.code == 410 {
                     return self.expired();
                 }

@@ -2,22 +2,24 @@
 //! large is asked for as protobuf, which is a third of the JSON and less work for the server.
 
 use bytes::Bytes;
-use futures::stream::{BoxStream, StreamExt};
-use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
-use http::{Request, Response};
+use futures::StreamExt as _;
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
+use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use kube::api::{GetParams, ListParams, Patch, PatchParams, WatchEvent, WatchParams};
+use kube::api::{GetParams, ListParams, Patch, PatchParams, WatchParams};
 use kube::client::Body;
 use kube::core::{Request as Calls, Resource as _, Status};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::pod_events::{self, Events};
 use super::pod_fields::{FAILURE, PAGE, POD};
 use super::protobuf::{self, Field, PROTOBUF};
 use super::seen_pod::SeenPod;
+use super::turns::retry_pause;
 
 /// JSON for servers that speak nothing else.
 const EITHER: HeaderValue = HeaderValue::from_static("application/vnd.kubernetes.protobuf,application/json");
@@ -43,6 +45,7 @@ pub(super) struct PageMeta {
     pub resource_version: Option<String>,
     #[serde(rename = "continue")]
     pub next: Option<String>,
+    pub remaining_item_count: Option<usize>,
 }
 
 impl PodsApi {
@@ -75,35 +78,54 @@ impl PodsApi {
         self.ask(named("patch_subresource", request)?).await?.read(POD)
     }
 
-    async fn ask(&self, mut request: Request<Vec<u8>>) -> kube::Result<Unread> {
+    pub(super) async fn watch(&self, params: &WatchParams, version: &str) -> kube::Result<Events> {
+        let mut request = named("watch", self.calls.watch(params, version))?;
+        // Since 1.37 each event would be packed by itself, and only the first one unpacked.
+        request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+        let (parts, body) = self.send(request).await?.into_parts();
+        Ok(pod_events::read(body.into_data_stream().boxed(), is_protobuf(&parts.headers)))
+    }
+
+    async fn ask(&self, request: Request<Vec<u8>>) -> kube::Result<Unread> {
+        Unread::of(self.send(request).await?).await
+    }
+
+    async fn send(&self, mut request: Request<Vec<u8>>) -> kube::Result<Response<Body>> {
         request.headers_mut().insert(ACCEPT, EITHER);
-        let (parts, body) = self.client.send(request.map(Body::from)).await?.into_parts();
-        let answer = Unread(Response::from_parts(parts, body.collect().await?.to_bytes()));
-        let status = answer.0.status();
-        if status.is_client_error() || status.is_server_error() {
-            let failure = answer.read(FAILURE).unwrap_or_else(|_| {
-                let text = String::from_utf8_lossy(answer.0.body());
-                Status::failure(text.trim(), "Failed to parse error data").with_code(status.as_u16())
-            });
-            return Err(kube::Error::Api(failure.boxed()));
+        let answer = self.client.send(request.map(Body::from)).await?;
+        if answer.status().is_client_error() || answer.status().is_server_error() {
+            return Err(kube::Error::Api(Unread::of(answer).await?.failure().boxed()));
         }
         Ok(answer)
     }
+}
 
-    pub(super) async fn watch(
-        &self,
-        params: &WatchParams,
-        version: &str,
-    ) -> kube::Result<BoxStream<'static, kube::Result<WatchEvent<SeenPod>>>> {
-        let events = self.client.request_events(named("watch", self.calls.watch(params, version))?).await?;
-        Ok(events.boxed())
-    }
+fn is_protobuf(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(PROTOBUF.as_bytes()))
 }
 
 /// An answer that was not looked into yet: reading many pods takes time in which the next page can come.
 pub(super) struct Unread(Response<Bytes>);
 
 impl Unread {
+    async fn of(answer: Response<Body>) -> kube::Result<Self> {
+        let (parts, body) = answer.into_parts();
+        Ok(Self(Response::from_parts(parts, body.collect().await?.to_bytes())))
+    }
+
+    fn failure(&self) -> Status {
+        let mut failure = self.read(FAILURE).unwrap_or_else(|_| {
+            let text = String::from_utf8_lossy(self.0.body());
+            Status::failure(text.trim(), "Failed to parse error data").with_code(self.0.status().as_u16())
+        });
+        // Priority and fairness answers with plain text, and says in a header for how long.
+        if self.0.status() == StatusCode::TOO_MANY_REQUESTS {
+            let seconds = retry_pause(self.0.headers(), 1).as_secs();
+            failure.details = serde_json::from_value(json!({"retryAfterSeconds": seconds})).ok();
+        }
+        failure
+    }
+
     /// What stands before the pods: where the list goes on.
     pub(super) fn head(&self) -> kube::Result<PageMeta> {
         Ok(self.read::<Page<IgnoredAny>>(PAGE)?.metadata)
@@ -114,8 +136,8 @@ impl Unread {
     }
 
     fn read<T: DeserializeOwned>(&self, fields: &'static [Field]) -> kube::Result<T> {
-        let (kind, body) = (self.0.headers().get(CONTENT_TYPE), self.0.body());
-        let read = if kind.is_some_and(|kind| kind.as_bytes().starts_with(PROTOBUF.as_bytes())) {
+        let body = self.0.body();
+        let read = if is_protobuf(self.0.headers()) {
             protobuf::read(body, fields).map_err(serde_json::Error::custom)
         } else {
             serde_json::from_slice(body)

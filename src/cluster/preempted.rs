@@ -5,18 +5,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Event;
 use kube::api::ListParams;
+use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 
 use super::ClusterError;
+use super::watched::Watched;
 use crate::core::pod::PodUid;
+
+const ONLY: &str = "reason=Preempted";
+
+pub(super) fn watch(client: &Client) -> Watched<Event> {
+    Watched::of(Api::<Event>::all(client.clone()), Config::default().fields(ONLY), |event| Some(event.clone()))
+}
 
 pub(super) async fn preempted(
     client: &Client,
+    watched: Option<&Watched<Event>>,
     namespace: &str,
     by: &[PodUid],
     since: Timestamp,
 ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
-    let only = ListParams::default().fields("reason=Preempted");
+    let by = by.iter().map(|uid| &*uid.0).collect::<BTreeSet<_>>();
+    let fits =
+        |event: &Event| event.metadata.creation_timestamp.as_ref().is_none_or(|at| at.0 >= since) && is_for(event, &by);
+    if let Some(watched) = watched
+        && let Some(events) = watched.all(fits).await
+    {
+        return Ok(events.iter().map(left).collect());
+    }
+    let only = ListParams::default().fields(ONLY);
     let events = match Api::<Event>::all(client.clone()).list(&only).await {
         Err(kube::Error::Api(status)) if status.code == 403 => {
             Api::<Event>::namespaced(client.clone(), namespace).list(&only).await
@@ -25,9 +42,7 @@ pub(super) async fn preempted(
     };
     let events =
         events.map_err(|error| ClusterError::of("cannot list the events of pods that were sent away", &error))?;
-    let by = by.iter().map(|uid| &*uid.0).collect::<BTreeSet<_>>();
-    let is_new = |event: &&Event| event.metadata.creation_timestamp.as_ref().is_none_or(|at| at.0 >= since);
-    Ok(events.items.iter().filter(is_new).filter(|event| is_for(event, &by)).map(left).collect())
+    Ok(events.items.iter().filter(|event| fits(event)).map(left).collect())
 }
 
 /// The pod that needed the room is the related object, and its UID stands in the message: `Preempted by pod UID on node …`.

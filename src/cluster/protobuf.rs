@@ -36,6 +36,12 @@ pub(super) fn read<'de, T: Deserialize<'de>>(body: &'de [u8], fields: &'static [
     T::deserialize(Value { kind: Kind::Message(fields), raw: object(body)?, more: None })
 }
 
+/// An event of a watch: its type, and its object in an envelope.
+pub(super) fn event(frame: &[u8]) -> Result<(&str, &[u8]), Error> {
+    let field = |message, number| find(message, number)?.ok_or_else(cut);
+    Ok((field(frame, 1)?.text()?, field(field(frame, 2)?.bytes(), 1)?.bytes()))
+}
+
 /// Whether nothing was cut off.
 pub(super) fn is_whole(body: &[u8]) -> bool {
     object(body).is_ok()

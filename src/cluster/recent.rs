@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-/// So long an answer does for the next one who asks.
-const HOLDS_FOR: Duration = Duration::from_secs(10);
+/// So long most answers do for the next one who asks.
+pub const A_MOMENT: Duration = Duration::from_secs(10);
 
 /// So long the answer to the same question of somebody else is waited for.
 const SAME_QUESTION: Duration = Duration::from_secs(2);
 
-/// Who finds it locked waits for the answer to the same question.
+/// An answer, and until when it does. Who finds it locked waits for the answer to the same question.
 type Place<A> = Arc<tokio::sync::Mutex<Option<(Instant, A)>>>;
 
-pub(super) struct Recent<Q, A>(Mutex<BTreeMap<Q, Place<A>>>);
+pub struct Recent<Q, A>(Mutex<BTreeMap<Q, Place<A>>>);
 
 impl<Q, A> Default for Recent<Q, A> {
     fn default() -> Self {
@@ -25,9 +25,10 @@ impl<Q, A> Default for Recent<Q, A> {
 
 impl<Q: Ord, A> Recent<Q, A> {
     /// The answer that another one was given just now, or one of its own. `copy`: `None` for what is not told to others.
-    pub(super) async fn ask<E>(
+    pub async fn ask<E>(
         &self,
         question: Q,
+        holds_for: Duration,
         copy: impl Fn(&A) -> Option<A>,
         ask: impl Future<Output = Result<A, E>>,
     ) -> Result<A, E> {
@@ -38,7 +39,7 @@ impl<Q: Ord, A> Recent<Q, A> {
             return Ok(answer);
         }
         let answer = ask.await?;
-        *kept = copy(&answer).map(|answer| (Instant::now(), answer));
+        *kept = copy(&answer).map(|answer| (Instant::now() + holds_for, answer));
         Ok(answer)
     }
 
@@ -49,8 +50,8 @@ impl<Q: Ord, A> Recent<Q, A> {
     }
 }
 
-fn is_fresh<A>((at, _): &(Instant, A)) -> bool {
-    at.elapsed() < HOLDS_FOR
+fn is_fresh<A>((until, _): &(Instant, A)) -> bool {
+    Instant::now() < *until
 }
 
 #[cfg(test)]
@@ -60,7 +61,7 @@ mod tests {
     use super::*;
 
     async fn ask(recent: &Recent<&'static str, u32>, answer: Result<u32, ()>) -> Result<u32, ()> {
-        recent.ask("how full", |answer| Some(*answer), ready(answer)).await
+        recent.ask("how full", A_MOMENT, |answer| Some(*answer), ready(answer)).await
     }
 
     #[tokio::test(start_paused = true)]
@@ -69,14 +70,14 @@ mod tests {
         assert_eq!(ask(&recent, Err(())).await, Err(()));
         assert_eq!(ask(&recent, Ok(1)).await, Ok(1));
         assert_eq!(ask(&recent, Ok(2)).await, Ok(1));
-        tokio::time::advance(HOLDS_FOR).await;
+        tokio::time::advance(A_MOMENT).await;
         assert_eq!(ask(&recent, Ok(3)).await, Ok(3));
     }
 
     #[tokio::test(start_paused = true)]
     async fn nobody_waits_long_for_the_answer_to_somebody_else() {
         let (recent, begun) = (Recent::default(), Instant::now());
-        let silent = recent.ask("how full", |answer| Some(*answer), pending::<Result<u32, ()>>());
+        let silent = recent.ask("how full", A_MOMENT, |answer| Some(*answer), pending::<Result<u32, ()>>());
         let others = async { tokio::join!(ask(&recent, Ok(1)), ask(&recent, Ok(2))) };
         tokio::select! {
             biased;

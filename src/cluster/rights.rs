@@ -140,9 +140,21 @@ const ROLLOUT: &[Need] = &[
     optional(need(("", "resourcequotas", ""), LIST, "tell whether a quota has room for all pods")),
     optional(need(("apps", "deployments", ""), FOLLOW, "see many workloads of a namespace at once")),
     optional(need(("apps", "replicasets", ""), &["watch"], "see many workloads of a namespace at once")),
+    optional(need(("", "configmaps", ""), &["watch"], "see many workloads of a namespace at once")),
     optional(cluster_wide(need(("", "nodes", ""), &["get"], "tell whether a target fits the pod's node"))),
     optional(cluster_wide(need(("", "pods", ""), LIST, "tell how full a node is, and who would have to leave it"))),
     optional(cluster_wide(need(("", "events", ""), LIST, "notice pods that had to leave for a larger one"))),
+    optional(cluster_wide(need(("", "nodes", ""), LIST, "see the nodes of many workloads at once"))),
+    optional(cluster_wide(need(
+        ("", "pods", ""),
+        &["watch"],
+        "see the pods of all namespaces once for many workloads",
+    ))),
+    optional(cluster_wide(need(
+        ("", "events", ""),
+        &["watch"],
+        "notice pods that had to leave, once for many workloads",
+    ))),
     optional(cluster_wide(need(
         (ADMISSION, "mutatingadmissionpolicies", ""),
         &["get"],

@@ -1,18 +1,25 @@
 //! Answers that hold for every workload: the rights, quotas and autoscalers of a cluster. A fleet asks for each once in a
 //! while, and not for each of its workloads.
 
+use std::time::Duration;
+
 use futures::FutureExt as _;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use kube::client::Body;
 
+use super::recent::A_MOMENT;
+
+const RIGHTS: &str = "/selfsubjectaccessreviews";
+
 /// Parts of the paths of what is no workload's own.
 const OF_ALL: &[&str] = &[
-    "/selfsubjectaccessreviews",
+    RIGHTS,
     "/horizontalpodautoscalers",
     "/verticalpodautoscalers",
     "/resourcequotas",
     "/limitranges",
+    "/api/v1/nodes/",
     "/cluster-autoscaler-status",
 ];
 /// Lists, but not the single objects behind them.
@@ -30,6 +37,11 @@ pub(super) fn question(request: &Request<Body>) -> Option<String> {
     // What the question is may be in its body, which is there already.
     let body = request.body().try_clone()?.collect().now_or_never()?.ok()?.to_bytes();
     Some(format!("{} {} {}", request.method(), request.uri(), String::from_utf8_lossy(&body)))
+}
+
+/// Rights are many questions, and one that is taken away shows in the call that needs it.
+pub(super) fn holds_for(request: &Request<Body>) -> Duration {
+    if request.uri().path().contains(RIGHTS) { Duration::from_mins(10) } else { A_MOMENT }
 }
 
 /// What may be told to others: also that something is not there.

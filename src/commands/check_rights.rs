@@ -148,7 +148,12 @@ mod tests {
         let seen: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
         assert_eq!(
             seen,
-            [("right-pods", Status::Fail), ("right-pods-resize", Status::Fail), ("right-nodes-optional", Status::Warn),]
+            [
+                ("right-pods", Status::Fail),
+                ("right-pods-resize", Status::Fail),
+                ("right-nodes-optional", Status::Warn),
+                ("right-pods-optional", Status::Warn)
+            ]
         );
         assert_eq!(checks[0].text, "no right to get, watch pods");
         assert!(checks.iter().all(|check| check.hint.is_some()));

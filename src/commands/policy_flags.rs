@@ -26,7 +26,7 @@ pub struct PolicyFlags {
     /// How long the pods of a step must have been ready without a break [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub min_ready: Option<Duration>,
-    /// Pods that may be on their way to the new values at the same time; at most 10 of them on a node [default: 1000]
+    /// Pods that may be on their way to the new values at the same time; at most 10 of them on a node [default: 10000]
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     pub max_in_flight: Option<usize>,
     /// Pods that may be restarting at the same time, where `resizePolicy` says `RestartContainer` [default: 1]

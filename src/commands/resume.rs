@@ -28,6 +28,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::text::plural;
 use crate::render::wording::{changes, changes_back};
+use crate::store::Subject;
 
 /// Go on with an interrupted run, from where the record says it stands
 ///
@@ -227,7 +228,7 @@ pub async fn expect_rights(session: &Session, namespace: &str) -> CommandResult<
 pub async fn look(session: &Session, request: Request<'_>, workload: WorkloadView) -> CommandResult<Looked> {
     let Request { verb, going, .. } = request;
     let reference = &workload.reference;
-    let record = session.journal(&workload).await?.record;
+    let record = session.store.glance(&Subject::of(&workload)).await?.record;
     let run = match fit(verb, &record, reference) {
         Err(why) if is_idle(verb, &record) => return Ok(Looked::Idle(why)),
         run => run?.clone(),

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
-use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -56,8 +55,6 @@ const NARROW: usize = 40;
 
 /// So many workloads of one namespace are worth a look at all of its pods.
 const MANY: usize = 20;
-/// A server that takes longer has other worries.
-const GATHERS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Somebody who writes all the time could keep us from it for ever.
 const TRIES: usize = 10;
@@ -116,17 +113,19 @@ impl Session {
         }
     }
 
-    /// What there is in a namespace with many of these workloads is looked at once for all of them.
-    pub async fn gather(&self, workloads: impl Iterator<Item = &WorkloadRef>) {
+    /// What there is in a cluster or namespace with many of these workloads is looked at once for all of them.
+    pub fn gather<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
         let mut counts = BTreeMap::<&str, usize>::new();
         for workload in workloads {
             *counts.entry(&workload.namespace).or_default() += 1;
         }
+        let all = counts.values().sum();
+        if all >= MANY {
+            self.cluster.gather_around(all);
+        }
         for (namespace, _) in counts.into_iter().filter(|(_, count)| *count >= MANY) {
-            // Where that fails, each is asked for, and says what is the matter.
-            if let Ok(Ok(())) = tokio::time::timeout(GATHERS_WITHIN, self.store.gather(namespace)).await {
-                self.cluster.gather(namespace);
-            }
+            self.store.gather(namespace);
+            self.cluster.gather(namespace);
         }
     }
 

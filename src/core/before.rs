@@ -267,6 +267,7 @@ impl Facts {
             | ResizeAnswer::NodeCapacity { .. }
             | ResizeAnswer::Forbidden { .. }
             | ResizeAnswer::Gone
+            | ResizeAnswer::TooMany { .. }
             | ResizeAnswer::Busy { .. }
             | ResizeAnswer::Lost { .. } => None,
         })

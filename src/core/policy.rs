@@ -95,7 +95,7 @@ impl Default for Policy {
             steps: Steps::default(),
             pause: Duration::from_mins(1),
             min_ready: Duration::from_secs(10),
-            max_in_flight: 1_000,
+            max_in_flight: 10_000,
             max_unavailable: 1,
             resize_timeout: Duration::from_mins(5),
             deferred_timeout: Duration::from_mins(10),

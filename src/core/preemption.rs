@@ -60,8 +60,7 @@ pub fn judge(changes: &[Change], nodes: &[NodeRoom]) -> Preemption {
 
 /// Whether the pod grows, and others of the usual priority would have to leave for it.
 pub fn may_preempt(pod: &Change) -> bool {
-    let grows = |key: Key| pod.counts.after.get(key) > pod.counts.before.get(key);
-    pod.preempts_below.is_some_and(|priority| priority > 0) && (grows(Key::RequestsCpu) || grows(Key::RequestsMemory))
+    pod.preempts_below.is_some_and(|priority| priority > 0) && pod.grows()
 }
 
 /// What a rollback of the run does to its pods.

@@ -11,6 +11,7 @@ use super::node_scaler::NodeScaler;
 use super::node_words::short;
 use super::plan::Counts;
 use super::pod::PodUid;
+use super::preemption::may_preempt;
 use super::resources::{Amounts, ContainerResources, Key, Resources};
 
 /// A pod that gets other values.
@@ -21,6 +22,47 @@ pub struct Change {
     pub counts: Counts,
     /// See [`PodView::preempts_below`](super::pod::PodView::preempts_below).
     pub preempts_below: Option<i32>,
+}
+
+impl Change {
+    /// Whether it needs more of its node.
+    pub fn grows(&self) -> bool {
+        [Key::RequestsCpu, Key::RequestsMemory]
+            .into_iter()
+            .any(|key| self.counts.after.get(key) > self.counts.before.get(key))
+    }
+}
+
+/// How much has to be known of a node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Detail {
+    /// What it can give.
+    Size,
+    /// Also who is on it.
+    Tenants,
+    /// Also their budgets, and who is coming: of every node, not only of the busiest.
+    WhoLeaves,
+}
+
+impl Detail {
+    /// `ends_others`: the scheduler makes room for what grows.
+    pub fn of(changes: &[Change], ends_others: bool) -> Self {
+        if ends_others && changes.iter().any(may_preempt) {
+            Self::WhoLeaves
+        } else if changes.iter().any(Change::grows) {
+            Self::Tenants
+        } else {
+            Self::Size
+        }
+    }
+
+    /// So many nodes are looked at: each may cost two questions.
+    pub const fn most_nodes(self) -> usize {
+        match self {
+            Self::Size | Self::Tenants => 16,
+            Self::WhoLeaves => usize::MAX,
+        }
+    }
 }
 
 /// A node as it was seen.

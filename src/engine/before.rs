@@ -31,9 +31,10 @@ use crate::core::objection::{self, Objection};
 use crate::core::persist::Persist;
 use crate::core::plan::{Plan, plan};
 use crate::core::pod::PodView;
-use crate::core::preemption::{SINCE, WayBack, back, may_preempt};
+use crate::core::preemption::{SINCE, WayBack, back};
 use crate::core::rollout::effect::Resize;
 use crate::core::rollout::observation::{Budget, ResizeAnswer};
+use crate::core::room::{Detail, NodeRoom};
 use crate::core::time::{after, elapsed};
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::metrics::{Metrics, MetricsError, connect, discover};
@@ -54,6 +55,8 @@ pub struct Before<'a> {
 /// How much is asked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Depth {
+    /// For one line in the table of a fleet: what would change, and whether it may.
+    Overview,
     /// Nothing that only the API server's admission could answer.
     Client,
     /// For a plan. Who may not read the record still gets one.
@@ -82,8 +85,8 @@ impl<E: Into<EngineError>> From<E> for NoFacts {
 /// A dry run asks for at most this many distinct shapes; more says nothing new.
 const MOST_SHAPES: usize = 32;
 
-/// Each node costs two questions.
-const MOST_NODES: usize = 16;
+/// So long a dry run waits for a server that has too many requests.
+const DRY_RUN_PATIENCE: Duration = Duration::from_mins(1);
 
 /// Nobody waits longer for a note.
 const NOTING: Duration = Duration::from_secs(5);
@@ -116,16 +119,17 @@ impl Before<'_> {
         let (pods, (Stored { record, version }, mut warnings)) = (pods?, record?);
         let owned = pods.iter().filter(|pod| workload.owns(pod));
         let plan = plan(&workload, owned, decided.recommendation.containers(), &decided.policy, self.version.minor);
-        // Whether others would have to leave is to be known of every node.
-        let may_preempt = self.version.is_at_least(SINCE) && plan.changes().iter().any(may_preempt);
-        let names = plan.busiest_nodes(if may_preempt { usize::MAX } else { MOST_NODES });
         let (read, namespace) = (&self.connection.read, &reference.namespace);
         let answers = async {
-            if depth == Depth::Client { Ok(Vec::new()) } else { self.dry_runs(&workload, &plan, &pods).await }
+            if matches!(depth, Depth::Overview | Depth::Client) {
+                Ok(Vec::new())
+            } else {
+                self.dry_runs(&workload, &plan, &pods).await
+            }
         };
         let (answers, nodes, quotas, node_scaler, runtimes) = tokio::join!(
             answers,
-            self.cluster.rooms.read(read, namespace, names, may_preempt),
+            self.nodes(namespace, &plan, depth),
             quotas(read, namespace),
             node_scalers::of_cluster(read, self.clock.now()),
             self.runtimes(&workload, &plan, &pods, &mut warnings)
@@ -156,15 +160,26 @@ impl Before<'_> {
         Ok((facts, version))
     }
 
+    async fn nodes(&self, namespace: &str, plan: &Plan, depth: Depth) -> Vec<NodeRoom> {
+        let ends_others = self.version.is_at_least(SINCE);
+        // A full node refuses a run only where others would have to leave it.
+        let detail = if depth == Depth::Overview && !ends_others {
+            Detail::Size
+        } else {
+            Detail::of(&plan.changes(), ends_others)
+        };
+        let names = plan.busiest_nodes(detail.most_nodes());
+        self.cluster.rooms.read(&self.connection.read, namespace, names, detail).await
+    }
+
     /// What a rollback of the run would meet on the nodes.
     pub async fn ask_back(&self, workload: &WorkloadView, run: &Run) -> Result<WayBack, ClusterError> {
         let changes = back(run, &self.cluster.glance_at_pods(workload).await?, &workload.own);
-        let ends_others = self.version.is_at_least(SINCE) && changes.iter().any(may_preempt);
+        let detail = Detail::of(&changes, self.version.is_at_least(SINCE));
         let names = changes.iter().filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>();
-        let names = names.into_iter().take(if ends_others { usize::MAX } else { MOST_NODES }).collect();
-        let nodes =
-            self.cluster.rooms.read(&self.connection.read, &workload.reference.namespace, names, ends_others).await;
-        Ok(WayBack::new(&workload.reference, &changes, &nodes, ends_others))
+        let names = names.into_iter().take(detail.most_nodes()).collect();
+        let nodes = self.cluster.rooms.read(&self.connection.read, &workload.reference.namespace, names, detail).await;
+        Ok(WayBack::new(&workload.reference, &changes, &nodes, detail == Detail::WhoLeaves))
     }
 
     /// The workload, if there is one. That its template has come to carry validated values is written down by whoever sees
@@ -227,11 +242,13 @@ impl Before<'_> {
         });
         let namespace = &workload.reference.namespace;
         let answers = join_all(asks.map(|(pods, resize)| async move {
-            match self.cluster.resize(namespace, &resize, WriteMode::DryRun).await.answer {
+            match self.dry_run(namespace, &resize).await {
                 ResizeAnswer::Forbidden { message } => {
                     Err(NoFacts::Refused(Objection::new(message).hint("`kubectl kapr check` names each missing right")))
                 }
-                ResizeAnswer::Busy { message } | ResizeAnswer::Lost { message } => {
+                ResizeAnswer::TooMany { message, .. }
+                | ResizeAnswer::Busy { message }
+                | ResizeAnswer::Lost { message } => {
                     let operation = "ask for a dry run of the resize".to_owned();
                     Err(NoFacts::Failure(Failure { operation, reason: message }))
                 }
@@ -239,6 +256,20 @@ impl Before<'_> {
             }
         }));
         answers.await.into_iter().collect()
+    }
+
+    /// It stores nothing, so it comes again when the server asks for that.
+    async fn dry_run(&self, namespace: &str, resize: &Resize) -> ResizeAnswer {
+        let mut left = DRY_RUN_PATIENCE;
+        loop {
+            match self.cluster.resize(namespace, resize, WriteMode::DryRun).await.answer {
+                ResizeAnswer::TooMany { wait, .. } if wait <= left => {
+                    left -= wait;
+                    tokio::time::sleep(wait).await;
+                }
+                answer => return answer,
+            }
+        }
     }
 
     /// What only matters once the run may begin.

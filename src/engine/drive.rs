@@ -46,7 +46,9 @@ use crate::store::{Store, StoreError, Stored, Version};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// So many times as long as a look took, what comes is gathered for the next one: ten thousand pods take milliseconds to look at.
-const REST: u32 = 2;
+const REST: u32 = 40;
+/// So many answers end the rest: a fast server must not run out of patches.
+const ENOUGH_ANSWERS: usize = 25;
 /// A process that was stopped in the middle of a look did not look for that long.
 const LONGEST_REST: Duration = Duration::from_millis(100);
 
@@ -183,7 +185,7 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
         let Step { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
         rollout = next;
         if let Some(traffic) = by.traffic {
-            traffic.note(&state.reference, rollout.flying(&state.sighting.pods));
+            traffic.note(&state.reference, rollout.flying());
         }
         // An eviction that goes on would delete a pod that was restored.
         if let Some(evicts) = by.evicts.filter(|_| rollout.run.is_rolling_back()) {
@@ -270,6 +272,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
                 Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.note(input, journal),
                 Some(change) = self.pods.next() => self.note_change(change),
                 () = &mut rested => break,
+                () = std::future::ready(()), if self.answers.len() >= ENOUGH_ANSWERS => break,
             }
         }
         self.allowance.shake(std::mem::take(&mut self.sighting.fallen));
@@ -305,11 +308,14 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
         }
         if self.workload.begins(now) {
             let reference = self.reference.clone();
+            // A watch that is shared may not have heard yet what this run has noticed.
+            let has_news = self.sighting.new_stranger || self.record_gone;
             let growing = self.displaced.as_ref().filter(|displaced| !displaced.by.is_empty());
             let growing = growing.map(|displaced| (displaced.by.clone(), displaced.since));
             self.inputs.push(
                 async move {
-                    let seen = cluster.workload(&reference).await;
+                    let seen =
+                        if has_news { cluster.workload(&reference).await } else { cluster.glance(&reference).await };
                     let displaced = match growing {
                         Some((by, since)) => cluster.preempted(&reference.namespace, &by, since).await.ok(),
                         None => None,

@@ -179,6 +179,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         let owned = listing.pods.iter().filter(|pod| workload.owns(pod));
         let plan = plan(workload, owned, &run.started.target, &run.started.policy, self.server_minor);
         let started = self.started(&run, workload, &plan, resumed, undoes);
+        // It has a line for each pod, and would stay for the whole run.
+        drop(plan);
         report(self.clock.now(), &Event::Started(Box::new(started)));
         let rollout = Rollout::new(workload.reference.clone(), run, self.server_minor).after_runs_of(&journal.record);
         Ok(drive(self, intention, listing, rollout, &mut journal, hold, report).await?)

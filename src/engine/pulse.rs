@@ -86,11 +86,11 @@ impl Pulse {
     }
 }
 
-/// The question itself: the lease, because it is small and every operator may read it.
+/// The question itself.
 pub(super) async fn ask_for_life(store: &impl Store, subject: &Subject) -> Result<(), StoreError> {
-    let answer = tokio::time::timeout(GIVE_UP, store.read_lease(subject)).await;
+    let answer = tokio::time::timeout(GIVE_UP, store.sign_of_life(subject)).await;
     let nothing = |_| StoreError::Unknown { operation: "cannot read the lease".to_owned(), reason: SILENT.to_owned() };
-    answer.map_err(nothing)?.map(drop)
+    answer.map_err(nothing)?
 }
 
 /// Writes entries. Nothing else is looked at meanwhile, so a server that does not answer is told of here, once.

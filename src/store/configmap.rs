@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +12,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::Api;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use kube::runtime::watcher::Config;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -18,6 +20,8 @@ use super::{Claim, Listed, Store, StoreError, Stored, Subject, Version, encoding
 use crate::cluster::answer::Meaning;
 use crate::cluster::connect::Connection;
 use crate::cluster::explain;
+use crate::cluster::recent::Recent;
+use crate::cluster::watched::Watched;
 use crate::core::journal::{Append, Folded, Record};
 use crate::core::lock::LeaseView;
 use crate::core::recommendation::is_name;
@@ -29,14 +33,18 @@ const KIND: &str = "kapr.dev/workload-kind";
 const NAME: &str = "kapr.dev/workload-name";
 pub(super) const UID: &str = "kapr.dev/workload-uid";
 
+/// So long a sign of life does for the other runs of this process.
+const LIVES_FOR: Duration = Duration::from_secs(1);
+
 /// The store over kube.
 #[derive(Clone)]
 pub struct KubeStore {
     pub(super) read: kube::Client,
     pub(super) write: kube::Client,
     pub(super) field_manager: String,
-    /// Records as they were listed, by namespace and name.
-    listed: Arc<Mutex<BTreeMap<String, BTreeMap<String, ConfigMap>>>>,
+    /// The records of namespaces with many workloads.
+    watched: Arc<Mutex<BTreeMap<String, Arc<Watched<ConfigMap>>>>>,
+    life: Arc<Recent<(), ()>>,
 }
 
 impl KubeStore {
@@ -45,28 +53,36 @@ impl KubeStore {
             read: connection.read.clone(),
             write: connection.write.clone(),
             field_manager: field_manager.to_owned(),
-            listed: Arc::default(),
+            watched: Arc::default(),
+            life: Arc::default(),
         }
     }
 
-    /// Reads all records of a namespace at once, for who glances at them.
-    pub async fn gather(&self, namespace: &str) -> Result<(), StoreError> {
-        let maps = self.maps(Some(namespace)).await?.into_iter();
-        let maps = maps.filter_map(|map| Some((map.metadata.name.clone()?, map))).collect();
-        self.listed.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned(), maps);
-        Ok(())
+    /// From now on the records of a namespace are watched once, for who glances at them.
+    pub fn gather(&self, namespace: &str) {
+        let api = Api::<ConfigMap>::namespaced(self.read.clone(), namespace);
+        let watched = Watched::of(api, Config::default().labels(&records()), |map| {
+            let mut map = map.clone();
+            map.metadata.managed_fields = None;
+            Some(map)
+        });
+        self.watched.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned(), Arc::new(watched));
     }
 
-    /// The record as it was listed with others, or as it is. Who writes names its version, and learns whether it was changed since.
+    /// The record as it was seen last, or as it is. Who writes names its version, and learns whether it was changed since.
     pub async fn glance(&self, subject: &Subject) -> Result<Stored, StoreError> {
-        let listed = {
-            let listed = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
-            listed.get(&subject.workload.namespace).map(|maps| maps.get(&object_name(&subject.workload)).cloned())
-        };
-        match listed {
-            Some(map) => stored_or_none(subject, map),
+        match self.seen(subject).await {
+            Some(mut maps) => stored_or_none(subject, maps.pop()),
             None => self.read(subject).await,
         }
+    }
+
+    /// The record or nothing, where a watch can tell.
+    async fn seen(&self, subject: &Subject) -> Option<Vec<ConfigMap>> {
+        let watched =
+            self.watched.lock().unwrap_or_else(PoisonError::into_inner).get(&subject.workload.namespace).cloned()?;
+        let name = Some(object_name(&subject.workload));
+        watched.all(|map| map.metadata.name == name).await
     }
 
     fn api(&self, subject: &Subject) -> Api<ConfigMap> {
@@ -77,6 +93,11 @@ impl KubeStore {
     fn read_api(&self, subject: &Subject) -> Api<ConfigMap> {
         Api::namespaced(self.read.clone(), &subject.workload.namespace)
     }
+}
+
+/// The label selector of all records.
+fn records() -> String {
+    format!("{}={},{KIND}", MANAGED_BY.0, MANAGED_BY.1)
 }
 
 /// `kapr-deployment-web`; a name that would be too long is cut and told apart by a hash.
@@ -118,18 +139,23 @@ impl Store for KubeStore {
     }
 
     async fn read_changed(&self, subject: &Subject, known: &Version) -> Result<Option<Stored>, StoreError> {
-        let found = self.find(subject).await?;
-        let seen = found.as_ref().and_then(|map| map.metadata.resource_version.as_deref());
-        let same = match known {
+        let is_known = |found: Option<&ConfigMap>| match known {
             Version::Absent => found.is_none(),
             Version::Foreign { .. } => false,
-            Version::Present { resource_version, .. } => seen == Some(resource_version),
+            Version::Present { resource_version, .. } => {
+                found.and_then(|map| map.metadata.resource_version.as_ref()) == Some(resource_version)
+            }
         };
-        match found {
-            _ if same => Ok(None),
-            Some(map) => stored(subject, map).map(Some),
-            None => Ok(Some(Stored { record: Record::default(), version: Version::Absent })),
+        // Another version of the watch may be an older one: only the server says what has changed.
+        if self.seen(subject).await.is_some_and(|maps| is_known(maps.first())) {
+            return Ok(None);
         }
+        let found = self.find(subject).await?;
+        if is_known(found.as_ref()) { Ok(None) } else { stored_or_none(subject, found).map(Some) }
+    }
+
+    async fn sign_of_life(&self, subject: &Subject) -> Result<(), StoreError> {
+        self.life.ask((), LIVES_FOR, |()| Some(()), async { self.read_lease(subject).await.map(drop) }).await
     }
 
     async fn append(
@@ -194,7 +220,7 @@ impl KubeStore {
             Some(namespace) => Api::<ConfigMap>::namespaced(self.read.clone(), namespace),
             None => Api::<ConfigMap>::all(self.read.clone()),
         };
-        let params = ListParams::default().labels(&format!("{}={},{KIND}", MANAGED_BY.0, MANAGED_BY.1));
+        let params = ListParams::default().labels(&records());
         Ok(api.list(&params).await.map_err(|e| unread("cannot list records", &e))?.items)
     }
 

@@ -123,6 +123,12 @@ pub trait Store {
 
     fn read_lease(&self, subject: &Subject) -> impl Future<Output = Result<Option<LeaseView>, StoreError>> + Send;
 
+    /// Whether the storage answers: asked with the lease, because it is small and every operator may read it.
+    fn sign_of_life(&self, subject: &Subject) -> impl Future<Output = Result<(), StoreError>> + Send {
+        let lease = self.read_lease(subject);
+        async { lease.await.map(drop) }
+    }
+
     /// Takes or renews the lease. Returns the new version.
     fn hold_lease(
         &self,

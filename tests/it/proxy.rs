@@ -160,7 +160,7 @@ impl Way {
             Wrong::RefusedAfter(code) => Ok(status(code)),
             Wrong::ResetAfter => Err(Reset),
             Wrong::Cut | Wrong::Torn => halve(answer, wrong == Wrong::Torn).await,
-            Wrong::WatchClosed(after) => Ok(end(answer, after, "")),
+            Wrong::WatchClosed(after) => Ok(end(answer, after, b"")),
             Wrong::WatchExpired(after) => Ok(end(answer, after, EXPIRED)),
             _ => Ok(answer),
         }
@@ -238,13 +238,10 @@ async fn halve(answer: Response<ProxyBody>, torn: bool) -> Result<Response<Proxy
     Ok(Response::from_parts(parts, StreamBody::new(pieces).boxed_unsync()))
 }
 
-const EXPIRED: &str = concat!(
-    r#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","#,
-    r#""message":"too old resource version: 1 (2)","reason":"Expired","code":410}}"#,
-    "\n"
-);
+/// The last event of a watch whose version is too old, as a real server has sent it.
+const EXPIRED: &[u8] = include_bytes!("../fixtures/wire/expired.pb");
 
-fn end(answer: Response<ProxyBody>, after: Duration, last: &'static str) -> Response<ProxyBody> {
+fn end(answer: Response<ProxyBody>, after: Duration, last: &'static [u8]) -> Response<ProxyBody> {
     let (parts, body) = answer.into_parts();
     let lines = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
     let last = futures::stream::iter(Some(Ok(Bytes::from(last))).filter(|_| !last.is_empty()));

@@ -264,9 +264,15 @@ impl Actor {
         let connection = Connection::from_client(sandbox.client(), NAMESPACE);
         let (commands, receiver) = mpsc::unbounded_channel();
         let operator = format!("{name}@test");
+        let (cluster, store) = (KubeCluster::new(&connection, &name), KubeStore::new(&connection, &name));
+        if world.in_fleet {
+            cluster.gather_around(20);
+            cluster.gather(NAMESPACE);
+            store.gather(NAMESPACE);
+        }
         Self {
-            cluster: KubeCluster::new(&connection, &name),
-            store: KubeStore::new(&connection, &name),
+            cluster,
+            store,
             // Not `Holder::new`, which draws a number: the same world twice is the same to the last byte.
             holder: Holder { identity: format!("{operator}:1:{number}"), operator: operator.clone() },
             clock: clock.clone(),

@@ -29,6 +29,7 @@ const CHANGES: [&str; 7] = [
 pub const OTHER: &str = "app=requests.cpu=170m";
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
 pub struct World {
     pub seed: u64,
     /// Minor version of Kubernetes.
@@ -46,6 +47,9 @@ pub struct World {
     pub policy: Policy,
     /// What speaks against the run before it begins is heeded. Otherwise it comes as a surprise.
     pub heeds: bool,
+    /// The run sees the cluster as one of a fleet does: through watches that are shared.
+    #[serde(default)]
+    pub in_fleet: bool,
     /// Each can be left out, and what is left is a world too.
     pub parts: Vec<Part>,
 }
@@ -205,6 +209,7 @@ impl World {
             evicts,
             change,
             policy: policy(dice, evicts),
+            in_fleet: seed.is_multiple_of(3),
             heeds: true,
             parts: Vec::new(),
         };

@@ -22,7 +22,7 @@ pub async fn run(request: Request<'_>, kube: &KubeFlags, output: &OutputFlags) -
     let mut all = Vec::new();
     for session in &sessions {
         let named = named(&request, session).await?;
-        session.gather(named.iter()).await;
+        session.gather(named.iter());
         all.extend(named.into_iter().map(|workload| (session, workload)));
     }
     let is_spread = sessions.len() > 1;

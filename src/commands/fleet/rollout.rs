@@ -89,7 +89,7 @@ async fn planned<'a>(
     for session in sessions {
         match args.wanted.read(&session.here(), Some(session)).await {
             Ok(wanted) => {
-                session.gather(wanted.iter().map(|decided| &decided.recommendation.workload)).await;
+                session.gather(wanted.iter().map(|decided| &decided.recommendation.workload));
                 all.extend(wanted.into_iter().map(|decided| (session, decided)));
             }
             Err(error) if is_spread && matches!(error.exit, Exit::RefusedBefore | Exit::Unexpected) => {
@@ -105,7 +105,7 @@ async fn planned<'a>(
         let mut member = Member::new(workload, context);
         let before = session.before();
         let asked = async {
-            let mut facts = before.ask(&decided, Depth::Client).await?;
+            let mut facts = before.ask(&decided, Depth::Overview).await?;
             // A run asks when its turn comes.
             if args.dry_run != DryRun::None {
                 before.add_past(&mut facts, &decided, history).await?;

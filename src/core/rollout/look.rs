@@ -45,6 +45,7 @@ pub(super) fn look(scene: Scene<'_>, uid: &PodUid, view: Option<&PodView>, befor
     if let Some(view) = view {
         pod.restarts = restart_bound(scene.run, intent, view);
         pod.seen = scene.seen(Some(intent), view);
+        pod.node.clone_from(&view.node);
     }
     let found = scene.find(intent, view, &pod);
     if !found.is_like(&pod.stand) {
@@ -282,8 +283,8 @@ impl Scene<'_> {
                 Verdict::GiveUp(why) => {
                     let lands = pod.lands;
                     let asks = Pod::new(pod.fate, Aim::AsItIs(why), Stand::Due { tries: 0, again: None }, self.now);
-                    let Pod { restarts, altered, seen, asked, .. } = pod;
-                    let mut pod = Pod { lands, asked, restarts, altered, seen, ..asks };
+                    let Pod { restarts, altered, seen, asked, node, .. } = pod;
+                    let mut pod = Pod { lands, asked, restarts, altered, seen, node, ..asks };
                     pod.stand = self.find(intent, Some(view), &pod);
                     return self.with_absence(pod, limits);
                 }

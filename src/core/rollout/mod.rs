@@ -15,6 +15,7 @@ mod laws;
 mod look;
 pub mod observation;
 pub mod outcome;
+mod pace;
 mod persist;
 mod pod;
 mod replace;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 
@@ -163,7 +164,9 @@ pub enum ResizeAnswer {
     Forbidden { message: String },
     /// 404, or 422 because the UID is another one.
     Gone,
-    /// 429, 500, 503, 504, a conflict: not done, try again.
+    /// 429: not done, and the server wants no patch of ours for so long.
+    TooMany { message: String, wait: Duration },
+    /// A conflict, a silent webhook, a server that cannot be reached: not done, try again.
     Busy { message: String },
     /// The connection broke or timed out: it may have been done. The pod was read again before this was said.
     Lost { message: String },

@@ -1,6 +1,7 @@
 //! One pod of a run is one value: what it shall have, where it stands, since when, and until when at most. `look` makes the next
 //! one from what was seen; what follows for the run is read from the stands of all pods.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::cause::Cause;
@@ -39,6 +40,8 @@ pub(super) struct Pod {
     /// The cluster's admission made other values of the run's patch: what it asks for is nobody else's will.
     pub altered: bool,
     pub seen: Seen,
+    /// Of a pod that the run has touched.
+    pub node: Option<Arc<str>>,
 }
 
 /// What the last view said that counts for all pods together.
@@ -146,6 +149,7 @@ impl Pod {
             away: false,
             altered: false,
             seen: Seen::default(),
+            node: None,
         }
     }
 
@@ -253,6 +257,7 @@ impl Pod {
             }
             // Gone shows in the pods themselves; a lost right ends the process.
             ResizeAnswer::Gone | ResizeAnswer::Forbidden { .. } => again(Duration::from_secs(1)),
+            ResizeAnswer::TooMany { wait, .. } => again(*wait),
             ResizeAnswer::Busy { .. } | ResizeAnswer::Lost { .. } => {
                 again(Duration::from_millis(500 << tries.min(8)).min(LONGEST_RETRY))
             }

@@ -14,11 +14,10 @@ use crate::core::journal::{Run, Stage};
 use crate::core::pod::{PodUid, PodView};
 use crate::core::resize::{self, ResizeState};
 use crate::core::resources::ContainerResources;
+use crate::core::time::Steady;
 
 /// So many pods of a node are on their way at once: a kubelet takes one after the other.
 const PER_NODE: usize = 10;
-/// So many patches may be without an answer: more would only wait for their turn.
-const UNANSWERED: usize = 100;
 
 /// Pods on their way, by node.
 struct Crowd {
@@ -29,17 +28,17 @@ struct Crowd {
 
 impl Crowd {
     fn of(run: &Run, pods: &BTreeMap<PodUid, Pod>, observation: &Observation<'_>) -> Self {
-        let nodes = flying(pods, observation.pods, observation.others.clone());
+        let nodes = flying(pods, observation.others.clone());
         Self { nodes, is_urgent: run.is_rolling_back() }
     }
 
-    fn has_room(&self, view: &PodView) -> bool {
-        let count = view.node.as_ref().and_then(|node| self.nodes.get(node));
+    fn has_room(&self, pod: &Pod) -> bool {
+        let count = pod.node.as_ref().and_then(|node| self.nodes.get(node));
         self.is_urgent || count.is_none_or(|count| *count < PER_NODE)
     }
 
-    fn add(&mut self, view: &PodView) {
-        if let Some(node) = &view.node {
+    fn add(&mut self, pod: &Pod) {
+        if let Some(node) = &pod.node {
             *self.nodes.entry(Arc::clone(node)).or_default() += 1;
         }
     }
@@ -61,13 +60,22 @@ pub(super) struct Sending {
     pub held: HeldBack,
 }
 
-pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, sum: &Sum, observation: &Observation<'_>) -> Sending {
+/// `at_once`: so many patches may be without an answer.
+pub(super) fn next(
+    run: &Run,
+    pods: &BTreeMap<PodUid, Pod>,
+    sum: &Sum,
+    at_once: usize,
+    observation: &Observation<'_>,
+) -> Sending {
     let mut out = Sending::default();
-    if sum.due == 0 {
+    let policy = &run.started.policy;
+    let calls = at_once.saturating_sub(sum.sending);
+    let mut room = policy.max_in_flight.saturating_sub(sum.flying);
+    let mut turning = sum.turning;
+    if sum.due == 0 || calls == 0 || room == 0 && turning == 0 {
         return out;
     }
-    let policy = &run.started.policy;
-    let mut room = policy.max_in_flight.saturating_sub(sum.flying).min(UNANSWERED.saturating_sub(sum.sending));
     // While the place of a pod that had to leave is empty, nobody else goes away.
     let is_replacing = !run.is_rolling_back() && replace::waited(run, pods, observation).is_some();
     let mut away = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.away) };
@@ -84,22 +92,20 @@ pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, sum: &Sum, observati
     };
     let mut crowd = Crowd::of(run, pods, observation);
     let template = observation.workload.own();
-    let mut turning = sum.turning;
     let mut fresh = sum.idle - sum.over;
-    for (uid, pod) in (0..3).flat_map(|turn| pods.iter().filter(move |(uid, pod)| turn_of(run, uid, pod) == turn)) {
-        if room == 0 && turning == 0 {
+    for (uid, pod, again) in in_turn(run, pods) {
+        if out.resizes.len() == calls || room == 0 && turning == 0 {
             break;
         }
         let turns = pod.seen.busy;
-        let Stand::Due { again, .. } = pod.stand else { continue };
         if pod.is_idle() && fresh == 0 {
             continue;
         }
         turning -= usize::from(turns);
-        if room == 0 && !turns || again.is_some_and(|at| at > observation.steady) {
+        if !turns && (room == 0 || !crowd.has_room(pod)) || again.is_some_and(|at| at > observation.steady) {
             continue;
         }
-        let Some(view) = observation.pods.get(uid).filter(|view| turns || crowd.has_room(view)) else {
+        let Some(view) = observation.pods.get(uid) else {
             continue;
         };
         let Some(changes) = due(run, uid, pod, view) else { continue };
@@ -119,7 +125,7 @@ pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, sum: &Sum, observati
             budget -= 1;
         }
         if !turns {
-            crowd.add(view);
+            crowd.add(pod);
             room -= 1;
         }
         fresh -= usize::from(pod.is_idle());
@@ -129,22 +135,32 @@ pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, sum: &Sum, observati
 }
 
 /// The pods that are on their way, by node, beside `others`. One that waits for room keeps no kubelet busy.
-pub(super) fn flying(
-    pods: &BTreeMap<PodUid, Pod>,
-    views: &BTreeMap<PodUid, PodView>,
-    others: BTreeMap<Arc<str>, usize>,
-) -> BTreeMap<Arc<str>, usize> {
+pub(super) fn flying(pods: &BTreeMap<PodUid, Pod>, others: BTreeMap<Arc<str>, usize>) -> BTreeMap<Arc<str>, usize> {
     let waits = |pod: &Pod| matches!(pod.stand, Stand::Moving(ResizeState::Deferred(_)));
-    let flying = pods.iter().filter(|(_, pod)| pod.is_flying() && !waits(pod));
-    flying.filter_map(|(uid, _)| views.get(uid)?.node.clone()).fold(others, |mut nodes, node| {
+    let flying = pods.values().filter(|pod| pod.is_flying() && !waits(pod));
+    flying.filter_map(|pod| pod.node.clone()).fold(others, |mut nodes, node| {
         *nodes.entry(node).or_default() += 1;
         nodes
     })
 }
 
+/// The pods to be patched, each with the moment before which it is not.
+fn in_turn<'a>(
+    run: &Run,
+    pods: &'a BTreeMap<PodUid, Pod>,
+) -> impl Iterator<Item = (&'a PodUid, &'a Pod, Option<Steady>)> {
+    let mut queues = [const { Vec::new() }; 3];
+    for (uid, pod) in pods {
+        if let Stand::Due { again, .. } = pod.stand {
+            queues[turn_of(run, uid, pod)].push((uid, pod, again));
+        }
+    }
+    queues.into_iter().flatten()
+}
+
 /// Who comes first: pods that ask for something else already, because it may still be given to them; then the one that failed the
 /// run.
-fn turn_of(run: &Run, uid: &PodUid, pod: &Pod) -> u8 {
+fn turn_of(run: &Run, uid: &PodUid, pod: &Pod) -> usize {
     let name = || run.intents.get(uid).map(|intent| &*intent.name);
     let failed =
         || matches!(&run.stage, Stage::RollingBack { cause, .. } if cause.pod().is_some() && cause.pod() == name());

@@ -17,6 +17,7 @@ use super::event::{Event, Level, PodEvent, PodState};
 use super::look::{self, Scene};
 use super::observation::{Command, Observation, ResizeAnswer};
 use super::outcome::{Conclusion, Stop};
+use super::pace::Pace;
 use super::persist::{Displaced, Stands};
 use super::pod::{Pod, Stand};
 use super::replace;
@@ -30,7 +31,7 @@ use crate::core::analysis::evaluator::Question;
 use crate::core::eviction::objects::Target;
 use crate::core::journal::{Entry, Fate, LeftAlone, Record, Run, Stage};
 use crate::core::persist::{Kept, Order};
-use crate::core::pod::{PodUid, PodView};
+use crate::core::pod::PodUid;
 use crate::core::preemption;
 use crate::core::resources::ContainerResources;
 use crate::core::time::{Limits, Steady, elapsed};
@@ -50,6 +51,7 @@ pub struct Rollout {
     /// Since when there has been no pod to work on.
     pub(super) empty: Option<Steady>,
     pub(super) work: Work,
+    pub(super) pace: Pace,
     /// What this process knows of the analysis beyond the record.
     pub(super) analysis: Option<Progress>,
     pub(super) adopting: Adopting,
@@ -174,6 +176,7 @@ impl Rollout {
             stage: (Timestamp::MIN, Steady::default()),
             empty: None,
             work: Work::On,
+            pace: Pace::Full,
             analysis: None,
             adopting: Adopting::default(),
             earlier: Vec::new(),
@@ -200,8 +203,8 @@ impl Rollout {
     }
 
     /// Pods that are on their way, by node.
-    pub fn flying(&self, views: &BTreeMap<PodUid, PodView>) -> BTreeMap<Arc<str>, usize> {
-        send::flying(&self.pods, views, BTreeMap::new())
+    pub fn flying(&self) -> BTreeMap<Arc<str>, usize> {
+        send::flying(&self.pods, BTreeMap::new())
     }
 
     const fn is_over(&self) -> bool {
@@ -237,6 +240,13 @@ impl Rollout {
         for (uid, answer) in &observation.answers {
             if let ResizeAnswer::Forbidden { message } = answer {
                 self.stop(Stop::Refused { message: message.clone() }, observation);
+            }
+            if let ResizeAnswer::TooMany { wait, .. } = answer {
+                if self.pace == Pace::Full {
+                    let message = "the API server has too many requests: patches go out more slowly".to_owned();
+                    out.events.push(Event::Notice { level: Level::Info, message });
+                }
+                self.pace = self.pace.slowed(self.sum.sending, observation.steady, observation.steady + *wait);
             }
             let (Some(mut pod), Some(intent)) = (self.pods.get(uid).cloned(), self.run.intents.get(uid)) else {
                 continue;
@@ -356,7 +366,8 @@ impl Rollout {
             return HeldBack::default();
         }
         let now = observation.steady;
-        let sending = send::next(&self.run, &self.pods, &self.sum, observation);
+        let at_once = self.pace.at_once(now, &mut out.limits);
+        let sending = send::next(&self.run, &self.pods, &self.sum, at_once, observation);
         if let Some(why) = &sending.held.for_good {
             let message = format!("a pod would restart, and {why}");
             self.stop(Stop::Refused { message }, observation);

@@ -78,7 +78,7 @@ pub fn survey(
     };
     rollout.pods = uids.into_iter().filter_map(look).collect();
     rollout.sum = Sum::of(&rollout.pods, &rollout.run);
-    let held = send::next(&rollout.run, &rollout.pods, &rollout.sum, observation).held;
+    let held = send::next(&rollout.run, &rollout.pods, &rollout.sum, usize::MAX, observation).held;
     let waiting = if ending.is_none() { waiting(&rollout, observation, &held) } else { None };
     let touched = || rollout.run.intents.iter().filter_map(|(uid, intent)| Some((uid, intent, rollout.pods.get(uid)?)));
     let wall = |mark: Steady| observation.wall(mark);

@@ -97,3 +97,17 @@ async fn who_refuses_an_eviction_is_heard(#[values("api", "drive")] mode: &str) 
     assert_eq!(ran.code, Some(5), "{ran:?}");
     assert_eq!(writes(&cluster, "/eviction"), 2, "and once more after 5 s");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_comes_again_when_the_server_has_too_many_requests() {
+    let desk = Desk::new();
+    let cluster = Cluster::start(&desk).await;
+    let refusal = std::sync::Mutex::new(Some(failure(429, "TooManyRequests", "Too many requests")));
+    cluster.sandbox.intercept(Some(Arc::new(move |_, seen| {
+        refusal.lock().unwrap().take_if(|_| seen.path.ends_with("/resize")).map_or(Fault::None, Fault::Answer)
+    })));
+    let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
+    assert_eq!(planned.code, Some(0), "{planned:?}");
+    let asked = cluster.sandbox.requests().into_iter().filter(|seen| seen.path.ends_with("/resize"));
+    assert_eq!(asked.count(), 2);
+}

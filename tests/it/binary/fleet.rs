@@ -118,9 +118,9 @@ async fn what_many_workloads_have_is_listed_and_watched_once() {
     let ended = rollout(&desk, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
     assert_eq!(outcomes(&ended), counts(&[("rolled back", 1), ("validated", 19)]), "{ended:?}");
     let log = cluster.sandbox.requests();
-    for kind in ["pods", "deployments", "replicasets"] {
+    for kind in ["pods", "deployments", "replicasets", "configmaps"] {
         let asked = log.iter().filter(|seen| seen.path.ends_with(&format!("/namespaces/shop/{kind}")));
-        let asked = asked.filter(|seen| !seen.query.contains("app%3D"));
+        let asked = asked.filter(|seen| seen.method == "GET" && !seen.query.contains("app%3D"));
         let asked = asked.map(|seen| if seen.query.contains("watch=true") { "watch" } else { "list" });
         assert_eq!(asked.collect::<Vec<_>>(), ["list", "watch"], "{kind}");
     }
@@ -153,6 +153,7 @@ async fn who_may_not_see_all_of_them_reads_each() {
     let denied = [
         ("list", "apps", "deployments"),
         ("watch", "apps", "replicasets"),
+        ("watch", "", "configmaps"),
         ("list", "admissionregistration.k8s.io", "mutatingadmissionpolicies"),
     ];
     cluster.sandbox.deny(denied.map(|(verb, group, resource)| Denied::new(verb, group, resource, "")).to_vec());

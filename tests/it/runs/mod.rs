@@ -11,6 +11,7 @@ mod faults;
 mod main_job;
 mod neighbours;
 mod persist;
+mod requests;
 mod respond;
 mod rights;
 pub mod stage;

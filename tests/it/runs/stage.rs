@@ -39,8 +39,8 @@ pub struct Stage {
 
 /// One process of the product, as far as it can be told apart from others.
 pub struct Actor {
-    cluster: KubeCluster,
-    store: KubeStore,
+    pub cluster: KubeCluster,
+    pub store: KubeStore,
     pub holder: Holder,
     clock: Arc<dyn Clock>,
     server_minor: u32,
@@ -166,7 +166,7 @@ impl Stage {
         actor.store.hold_lease(&subject, claim, holder).await.unwrap();
     }
 
-    async fn subject(&self, actor: &Actor) -> Subject {
+    pub async fn subject(&self, actor: &Actor) -> Subject {
         let workload = actor.cluster.workload(&web()).await.unwrap().expect("the workload is there");
         Subject { workload: web(), uid: workload.uid }
     }

@@ -1,0 +1,126 @@
+//! The bytes of a watch of pods as events: frames of protobuf, or lines of JSON from a server that speaks nothing else. Controllers
+//! watch in protobuf, so the server has written each event that way already.
+
+use bytes::{Bytes, BytesMut};
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use kube::core::Status;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, Error as _};
+use serde_json::Error;
+use serde_json::value::RawValue;
+
+use super::pod_fields::{FAILURE, POD};
+use super::protobuf::{self, Field};
+use super::seen_pod::SeenPod;
+
+/// They end with the first that cannot be read. One that is cut off is left out.
+pub(super) type Events = BoxStream<'static, kube::Result<Event>>;
+
+pub(super) enum Event {
+    Seen(SeenPod),
+    Deleted(SeenPod),
+    /// Nothing but a newer version.
+    Bookmark(SeenPod),
+    Failed(Status),
+}
+
+/// No object is that large: etcd takes 1.5 MB.
+const LONGEST: usize = 16 << 20;
+
+pub(super) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: bool) -> Events {
+    let events = stream::try_unfold((body, BytesMut::new()), move |(mut body, mut held)| async move {
+        loop {
+            let event = if is_protobuf { frame(&mut held) } else { line(&mut held) };
+            if let Some(event) = event.map_err(kube::Error::SerdeError)? {
+                return Ok(Some((event, (body, held))));
+            }
+            let Some(more) = body.try_next().await? else { return Ok(None) };
+            held.extend_from_slice(&more);
+        }
+    });
+    events.boxed()
+}
+
+/// Four bytes say how long it is.
+fn frame(held: &mut BytesMut) -> Result<Option<Event>, Error> {
+    let Some(length) = held.first_chunk().map(|length| u32::from_be_bytes(*length)) else { return Ok(None) };
+    let length = usize::try_from(length).ok().filter(|length| *length <= LONGEST);
+    let end = 4 + length.ok_or_else(|| Error::custom("an event is too long"))?;
+    if held.len() < end {
+        return Ok(None);
+    }
+    let frame = held.split_to(end);
+    let (kind, object) = protobuf::event(&frame[4..]).map_err(Error::custom)?;
+    Object::Protobuf(object).event(kind).map(Some)
+}
+
+fn line(held: &mut BytesMut) -> Result<Option<Event>, Error> {
+    #[derive(Deserialize)]
+    struct Line<'a> {
+        r#type: &'a str,
+        #[serde(borrow)]
+        object: &'a RawValue,
+    }
+    let Some(end) = memchr::memchr(b'\n', held) else { return Ok(None) };
+    let line = held.split_to(end + 1);
+    let line = serde_json::from_slice::<Line<'_>>(&line)?;
+    Object::Json(line.object.get()).event(line.r#type).map(Some)
+}
+
+enum Object<'a> {
+    Protobuf(&'a [u8]),
+    Json(&'a str),
+}
+
+impl Object<'_> {
+    fn event(&self, kind: &str) -> Result<Event, Error> {
+        match kind {
+            "ADDED" | "MODIFIED" => self.read(POD).map(Event::Seen),
+            "DELETED" => self.read(POD).map(Event::Deleted),
+            "BOOKMARK" => self.read(POD).map(Event::Bookmark),
+            "ERROR" => self.read(FAILURE).map(Event::Failed),
+            _ => Err(Error::custom("an event is of no known kind")),
+        }
+    }
+
+    fn read<T: DeserializeOwned>(&self, fields: &'static [Field]) -> Result<T, Error> {
+        match self {
+            Self::Protobuf(bytes) => protobuf::read(bytes, fields).map_err(Error::custom),
+            Self::Json(text) => serde_json::from_slice(text.as_bytes()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    /// Watches of a real cluster: a pod is made and deleted; a bookmark; a version that is too old.
+    const FRAMES: &[u8] = include_bytes!("../../tests/fixtures/wire/events.pb");
+    const LINES: &[u8] = include_bytes!("../../tests/fixtures/wire/events.jsonl");
+
+    async fn told(bytes: &'static [u8], piece: usize, is_protobuf: bool) -> Vec<String> {
+        let body = stream::iter(bytes.chunks(piece).map(|piece| Ok(Bytes::from(piece)))).boxed();
+        let short = |event| match event {
+            Ok(Event::Seen(pod)) => format!("+{}", pod.metadata.name.unwrap()),
+            Ok(Event::Deleted(pod)) => format!("-{}", pod.metadata.name.unwrap()),
+            Ok(Event::Bookmark(pod)) => pod.metadata.resource_version.map(|_| "version".to_owned()).unwrap(),
+            Ok(Event::Failed(status)) => status.code.to_string(),
+            Err(_) => "unreadable".to_owned(),
+        };
+        read(body, is_protobuf).map(short).collect().await
+    }
+
+    #[rstest]
+    #[tokio::test]
+    async fn events_are_read_in_whatever_pieces_they_come(#[values(1, 700, 100_000)] piece: usize) {
+        let all = ["+one", "+one", "-one", "version", "410"];
+        for (bytes, is_protobuf) in [(FRAMES, true), (LINES, false)] {
+            assert_eq!(told(bytes, piece, is_protobuf).await, all);
+            assert_eq!(told(&bytes[..bytes.len() - 1], piece, is_protobuf).await, all[..4]);
+            assert_eq!(told(bytes, piece, !is_protobuf).await, ["unreadable"]);
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Objects that are listed and watched once, for everybody in this process. What is held of each is what is looked at. While the
+//! watch is broken or forbidden nothing is told, and everybody asks the server.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use kube::runtime::watcher;
+use kube::{Api, Resource};
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use super::lifecycle::Change;
+use super::lifecycle_kube::changes;
+
+/// So long the first list is waited for. A server that takes longer has other worries.
+const LISTS_WITHIN: Duration = Duration::from_secs(10);
+
+pub struct Watched<V> {
+    seen: watch::Receiver<Seen<V>>,
+    begun: Instant,
+    /// Ends with this.
+    _reading: JoinSet<()>,
+}
+
+struct Seen<V> {
+    /// By their UIDs.
+    objects: BTreeMap<Box<str>, V>,
+    /// `None`: there is no answer yet.
+    is_sure: Option<bool>,
+}
+
+impl<V: Clone + Send + Sync + 'static> Watched<V> {
+    pub fn of<K>(api: Api<K>, only: watcher::Config, view: fn(&K) -> Option<V>) -> Self
+    where
+        K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
+    {
+        Self::new(changes(api, only, move |object| Some((object.meta().uid.as_deref()?.into(), view(object)?))))
+    }
+
+    /// Each object comes with its UID.
+    pub(super) fn new(mut changes: BoxStream<'static, Change<(Box<str>, V)>>) -> Self {
+        let (tell, seen) = watch::channel(Seen { objects: BTreeMap::new(), is_sure: None });
+        let mut reading = JoinSet::new();
+        let read = async move {
+            while let Some(change) = changes.next().await {
+                let is_final = matches!(change, Change::Blind { is_forbidden: true, .. });
+                tell.send_modify(|seen| seen.note(change));
+                if is_final {
+                    return;
+                }
+            }
+        };
+        reading.spawn(read);
+        Self { seen, begun: Instant::now(), _reading: reading }
+    }
+
+    /// Those that fit; `None`: what was seen may have changed since.
+    pub async fn all(&self, fits: impl Fn(&V) -> bool) -> Option<Vec<V>> {
+        let mut seen = self.seen.clone();
+        let _ = timeout_at(self.begun + LISTS_WITHIN, seen.wait_for(|seen| seen.is_sure.is_some())).await;
+        let seen = seen.borrow();
+        (seen.is_sure == Some(true)).then(|| seen.objects.values().filter(|one| fits(one)).cloned().collect())
+    }
+}
+
+impl<V> Seen<V> {
+    fn note(&mut self, change: Change<(Box<str>, V)>) {
+        self.is_sure = Some(!matches!(change, Change::Blind { .. }));
+        match change {
+            Change::Listed(all) => {
+                self.objects.clear();
+                self.objects.extend(all);
+            }
+            Change::Seen((uid, one)) => drop(self.objects.insert(uid, one)),
+            Change::Deleted(uid) => drop(self.objects.remove(&uid)),
+            Change::Blind { .. } => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::stream;
+    use rstest::rstest;
+
+    use super::*;
+
+    type Told = Change<(Box<str>, u8)>;
+
+    fn listed() -> Told {
+        Change::Listed(vec![("a".into(), 1), ("b".into(), 2)])
+    }
+
+    fn blind(is_forbidden: bool) -> Told {
+        Change::Blind { reason: String::new(), is_forbidden }
+    }
+
+    #[rstest]
+    #[case::a_silent_server(vec![], None)]
+    #[case::changes(vec![listed(), Change::Seen(("b".into(), 3)), Change::Deleted("a".into())], Some(vec![3]))]
+    #[case::broken(vec![listed(), blind(false)], None)]
+    #[case::listed_anew(vec![listed(), blind(false), Change::Listed(Vec::new())], Some(Vec::new()))]
+    #[case::forbidden(vec![listed(), blind(true), listed()], None)]
+    #[tokio::test(start_paused = true)]
+    async fn only_what_is_sure_is_told(#[case] changes: Vec<Told>, #[case] want: Option<Vec<u8>>) {
+        let watched = Watched::new(stream::iter(changes).chain(stream::pending()).boxed());
+        assert_eq!(watched.all(|_| true).await, want);
+    }
+}

@@ -1,0 +1,123 @@
+//! What a run asks of the API server: where the server holds it back, and as one of a fleet.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kapr::core::policy::Policy;
+use kapr::core::room::Detail;
+use kapr::sandbox::{Denied, Failure, Fault, NodeConfig, Phase, SandboxConfig, Seen, Version};
+use kapr::store::Store as _;
+use rstest::rstest;
+use tokio::time::Instant;
+
+use super::stage::{Actor, NAMESPACE, Stage, WEB, Wish, policy};
+
+const MORE: &str = "app=requests.cpu=150m";
+
+fn at_once() -> Policy {
+    Policy { steps: "100%".parse().unwrap(), ..policy() }
+}
+
+/// So many pods on four nodes.
+async fn wide(pods: usize) -> Stage {
+    let nodes = (1..=4).map(|at| NodeConfig::new(&format!("node-{at}"), "16", "16Gi")).collect();
+    let config = SandboxConfig { nodes, version: Version::V1_38, ..SandboxConfig::default() };
+    Stage::with(config, &WEB.replace("replicas: 11", &format!("replicas: {pods}")), pods).await
+}
+
+fn one_of_many(stage: &Stage) -> Actor {
+    let ann = stage.actor("ann");
+    ann.cluster.gather_around(20);
+    ann.cluster.gather(NAMESPACE);
+    ann.store.gather(NAMESPACE);
+    ann
+}
+
+fn reads(stage: &Stage, part: &str) -> usize {
+    stage.sandbox.requests().iter().filter(|seen| seen.method == "GET" && seen.path.contains(part)).count()
+}
+
+/// The server works on four patches at once, and asks the others to come back in seven seconds.
+#[tokio::test(start_paused = true)]
+async fn a_server_with_too_many_requests_gets_none_and_then_no_more_than_it_takes() {
+    const TAKES: Duration = Duration::from_millis(100);
+    let stage = wide(40).await;
+    let patches = Arc::new(Mutex::new(Vec::<(Instant, bool)>::new()));
+    let noted = Arc::clone(&patches);
+    stage.sandbox.intercept(Some(Arc::new(move |phase, seen: &Seen| {
+        if phase != Phase::Before || !seen.path.ends_with("/resize") {
+            return Fault::None;
+        }
+        let mut noted = noted.lock().unwrap();
+        let is_taken = noted.iter().filter(|(at, is_taken)| *is_taken && at.elapsed() < TAKES).count() < 4;
+        noted.push((Instant::now(), is_taken));
+        let many = Failure::new(429, "TooManyRequests", "Too many requests, please try again later.");
+        if is_taken { Fault::Delay(TAKES) } else { Fault::Answer(many.retry_after(7)) }
+    })));
+    assert_eq!(stage.actor("ann").act(Wish::Rollout(MORE, at_once())).await.unwrap().exit_code, 0);
+    assert!(stage.all_have("150m"));
+    let patches = patches.lock().unwrap();
+    let (first, later): (Vec<_>, Vec<_>) = patches.iter().copied().partition(|(at, _)| *at - patches[0].0 < TAKES);
+    assert_eq!((later[0].0 - first[0].0).as_secs(), 7);
+    assert_eq!(later.iter().map(|(_, is_taken)| *is_taken).collect::<Vec<_>>(), [true; 36]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_many_reads_no_more_for_a_long_pause() {
+    let mut counts = Vec::new();
+    for pause in [30, 120] {
+        let stage = wide(2).await;
+        let policy = Policy { pause: Duration::from_secs(pause), ..at_once() };
+        assert_eq!(one_of_many(&stage).act(Wish::Rollout(MORE, policy)).await.unwrap().exit_code, 0);
+        counts.push(["/configmaps", "/deployments", "/replicasets", "/events"].map(|part| reads(&stage, part)));
+    }
+    assert_eq!(counts[0], counts[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_sign_of_life_does_for_all_runs_but_not_for_long() {
+    let stage = wide(1).await;
+    let ann = stage.actor("ann");
+    let subject = stage.subject(&ann).await;
+    for round in 1..=2 {
+        futures::future::try_join_all((0..20).map(|_| ann.store.sign_of_life(&subject))).await.unwrap();
+        assert_eq!(reads(&stage, "/leases"), round);
+        tokio::time::advance(Duration::from_secs(2)).await;
+    }
+}
+
+/// Before and after the pods have grown. `single`: how often a node is read by itself in the end.
+#[rstest]
+#[case::seen_once(20, None, 0)]
+#[case::the_cluster_is_larger_than_the_fleet(1, None, 2)]
+#[case::without_the_list(20, Some(("list", "nodes")), 2)]
+#[case::without_the_watch(20, Some(("watch", "pods")), 2)]
+#[tokio::test(start_paused = true)]
+async fn a_fleet_knows_of_nodes_what_each_would_say(
+    #[case] workloads: usize,
+    #[case] denied: Option<(&str, &str)>,
+    #[case] single: usize,
+) {
+    let stage = wide(8).await;
+    let many = stage.actor("ann");
+    many.cluster.gather_around(workloads);
+    let rooms = async |actor: &Actor| {
+        let names = vec!["node-1".into(), "node-2".into()];
+        let mut rooms = actor.cluster.rooms.read(&stage.sandbox.client(), NAMESPACE, names, Detail::Tenants).await;
+        for room in &mut rooms {
+            room.tenants.sort_by(|one, other| one.name.cmp(&other.name));
+        }
+        rooms
+    };
+    stage.sandbox.deny(denied.map(|(verb, what)| Denied::new(verb, "", what, "")).into_iter().collect());
+    let before = rooms(&many).await;
+    assert_eq!(before, rooms(&stage.actor("bob")).await);
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    stage.sandbox.deny(Vec::new());
+    stage.actor("bob").act(Wish::Rollout(MORE, at_once())).await.unwrap();
+    stage.sandbox.clear_requests();
+    let after = rooms(&many).await;
+    assert_eq!(reads(&stage, "/nodes"), single);
+    assert_ne!(after, before);
+    assert_eq!(after, rooms(&stage.actor("bob")).await);
+}
