@@ -37,6 +37,11 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     if let Some((name, key)) = container.split_once('.').filter(|(_, key)| find_key(key).is_ok()) {
         return Err(SetError::Dotted { text: quote(text), meant: quote(&format!("{name}={key}={values}")) });
     }
+    // `cpu=250m`, as `kubectl set resources --requests` takes it.
+    if ["cpu", "memory"].contains(&container) && values.starts_with(|first: char| first.is_ascii_digit()) {
+        let hint = format!("write requests.{container} or limits.{container}");
+        return Err(SetError::UnknownKey { text: quote(text), key: quote(container), column: 1, hint });
+    }
     let mut resources = Resources::default();
     let mut column = container.chars().count() + 2;
     for piece in values.split(',') {
@@ -127,6 +132,7 @@ mod tests {
         assert_snapshot!(read(&["app.requests.cpu=250m"]), @r#"--set "app.requests.cpu=250m": did you mean "app=requests.cpu=250m"?"#);
         assert_snapshot!(read(&["app=requests.cpu"]), @r#"--set "app=requests.cpu": "requests.cpu" at column 5 has no value: write it as KEY=QUANTITY, such as requests.cpu=250m"#);
         assert_snapshot!(read(&["app=requests.cpu="]), @r#"--set "app=requests.cpu=": "requests.cpu=" at column 18 has no value: write it as KEY=QUANTITY, such as requests.cpu=250m"#);
+        assert_snapshot!(read(&["cpu=250m"]), @r#"--set "cpu=250m": unknown key "cpu" at column 1; write requests.cpu or limits.cpu"#);
         assert_snapshot!(read(&["app="]), @r#"--set "app=": "" at column 5 has no value: write it as KEY=QUANTITY, such as requests.cpu=250m"#);
         assert_snapshot!(read(&["app"]), @r#"--set "app" names no container: write it as CONTAINER=requests.cpu=250m,limits.memory=256Mi"#);
         assert_snapshot!(read(&["requests.cpu=250m"]), @r#"--set "requests.cpu=250m" names no container: write it as CONTAINER=requests.cpu=250m,limits.memory=256Mi"#);
