@@ -29,12 +29,12 @@ pub fn say(line: &str) -> Result<()> {
 async fn measure(place: &Place, word: &str, rounds: usize) -> Result<()> {
     let (part, size) = word.split_once(':').unwrap_or((word, "1000"));
     let (workloads, each) = size.split_once('x').unwrap_or(("1", size));
-    let shop = place.shop(workloads.parse()?, each.parse()?);
+    let shop = place.shop(workloads.parse()?, each.parse()?, part == "heavy");
     match part {
         "start" => start::measure(place),
         "wave" => wave::measure(&shop.await?, rounds).await,
         "latency" => latency::measure(&shop.await?).await,
-        "memory" => memory::measure(&shop.await?).await,
+        "memory" | "heavy" => memory::measure(&shop.await?).await,
         "view" => memory::view(&shop.await?).await,
         "pause" => requests::pause(&shop.await?).await,
         "limited" => requests::limited(&shop.await?).await,

@@ -47,6 +47,10 @@ pub async fn measure(shop: &Shop<'_>) -> Result<()> {
         let plan = used(shop.change("plan", &shop.more_cpu())?.arg(form))?.peak;
         say(&format!("  {form}: plan {plan:.0} MB, status {:.0} MB", used(shop.kapr("status").arg(form))?.peak))?;
     }
+    if shop.workloads == 1 {
+        let Used { peak, wall, .. } = used(shop.kapr("rollback").arg("--yes"))?;
+        say(&format!("  rollback {wall:.2?}, {peak:.0} MB"))?;
+    }
     requests::tell(shop, &asked)
 }
 

@@ -49,15 +49,15 @@ impl Place {
     }
 
     /// So many workloads with `each` pods, once every pod runs and no change is on its way.
-    pub async fn shop(&self, workloads: usize, each: usize) -> Result<Shop<'_>> {
-        let namespace = format!("kapr-bench-{each}");
+    pub async fn shop(&self, workloads: usize, each: usize, heavy: bool) -> Result<Shop<'_>> {
+        let namespace = format!("kapr-bench-{}{each}", if heavy { "heavy-" } else { "" });
         let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         self.bare.apply(&format!("/api/v1/namespaces/{namespace}"), &object).await?;
         let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments");
         let there = self.bare.get(&path).await?["items"].as_array().map_or(0, Vec::len);
         for at in 0..workloads.max(there) {
             let (name, pods) = (format!("web-{at}"), if at < workloads { each } else { 0 });
-            self.bare.apply(&format!("{path}/{name}"), &deployment(&name, pods)).await?;
+            self.bare.apply(&format!("{path}/{name}"), &deployment(&name, pods, heavy)).await?;
         }
         let pods = self.settled(&namespace, workloads * each).await?;
         let millicores = Cell::new(pods.iter().map(|pod| pod.millicores).max().unwrap_or_default());
@@ -139,17 +139,28 @@ impl Shop<'_> {
     }
 }
 
-fn deployment(name: &str, pods: usize) -> Value {
+/// `heavy`: with a second container, and thirty variables and a probe in each.
+fn deployment(name: &str, pods: usize, heavy: bool) -> Value {
+    let container = |name: &&str| {
+        let mut container = json!({
+            "name": name, "image": "kapr.test/busybox:1",
+            "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "16Mi"}},
+        });
+        if heavy {
+            container["env"] =
+                (0..30).map(|at| json!({"name": format!("SHOP_SETTING_{at}"), "value": "x".repeat(40)})).collect();
+            container["readinessProbe"] = json!({"httpGet": {"path": "/ready", "port": 8080}});
+        }
+        container
+    };
+    let containers = ["app", "proxy"][..=usize::from(heavy)].iter().map(container).collect::<Value>();
     json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
         "spec": {
             "replicas": pods, "selector": {"matchLabels": {"app": name}},
             "template": {
                 "metadata": {"labels": {"app": name}},
-                "spec": {"terminationGracePeriodSeconds": 0, "containers": [{
-                    "name": "app", "image": "kapr.test/busybox:1",
-                    "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "16Mi"}},
-                }]},
+                "spec": {"terminationGracePeriodSeconds": 0, "containers": containers},
             },
         },
     })
