@@ -37,8 +37,9 @@ use crate::core::rollout::effect::Resize;
 use crate::core::rollout::observation::{Budget, ResizeAnswer};
 use crate::core::workload::{Rival, WorkloadKind, WorkloadRef, WorkloadView};
 
-/// Pods in one page of a list: about 1 MB of protobuf.
+/// Pods in the first page of a list. A later one has fewer where they would be more than `PAGE_BYTES`.
 const PAGE: u32 = 500;
+const PAGE_BYTES: usize = 2_500_000;
 
 #[derive(Clone)]
 pub struct KubeCluster {
@@ -261,6 +262,8 @@ pub(super) async fn list_pods<P: Send + 'static>(
     let failed = |error: kube::Error| ClusterError::of("cannot list pods", &error);
     let mut pods = Vec::new();
     let mut page = api.page(&first).await.map_err(failed)?;
+    let parts = u32::try_from(page.bytes().div_ceil(PAGE_BYTES)).unwrap_or(PAGE).max(1);
+    let later = first.limit(PAGE.div_ceil(parts));
     loop {
         let head = page.head().map_err(failed)?;
         let names = names.clone();
@@ -269,7 +272,7 @@ pub(super) async fn list_pods<P: Send + 'static>(
             pods.extend(read().map_err(failed)?);
             return Ok(Listing { pods, version: head.resource_version.unwrap_or_default() });
         };
-        let next = first.clone().continue_token(&token);
+        let next = later.clone().continue_token(&token);
         // It comes while this one is read.
         let (next, read) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(read));
         pods.extend(read.expect("a page is read to its end").map_err(failed)?);

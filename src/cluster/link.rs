@@ -275,16 +275,15 @@ impl Link {
         mut request: Request<Body>,
         deadline: Option<Instant>,
     ) -> Result<Response<Body>, BoxError> {
-        // Within the deadline: what was decided long ago must not be sent.
         let waits = !is_first(&request);
-        let _turn = if waits { self.turns.take().await } else { None };
         let repeats = mode == Mode::Read && (request.method() == Method::GET || stores_nothing(&request));
         let mut attempt = 0;
         loop {
             attempt += 1;
             let again = copy(&request).filter(|_| repeats && attempt < READ_ATTEMPTS);
-            let once = self.once(request);
-            let outcome = if repeats && waits { self.turns.read(once).await } else { once.await };
+            let once = Box::pin(self.once(request));
+            // Within the deadline: what was decided long ago must not be sent.
+            let outcome = if waits { self.turns.of(repeats, once).await } else { once.await };
             let pause = match &outcome {
                 Ok(answer) if is_passing(answer.status()) => retry_pause(answer.headers(), attempt),
                 // A server that cannot be reached is told at once; a connection that broke is worth another try.

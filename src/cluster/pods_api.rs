@@ -19,7 +19,7 @@ use super::pod_events::{self, Events};
 use super::pod_fields::{FAILURE, PAGE, POD};
 use super::protobuf::{self, Field, PROTOBUF};
 use super::seen_pod::SeenPod;
-use super::turns::retry_pause;
+use super::turns::asked_pause;
 
 /// JSON for servers that speak nothing else.
 const EITHER: HeaderValue = HeaderValue::from_static("application/vnd.kubernetes.protobuf,application/json");
@@ -45,7 +45,6 @@ pub(super) struct PageMeta {
     pub resource_version: Option<String>,
     #[serde(rename = "continue")]
     pub next: Option<String>,
-    pub remaining_item_count: Option<usize>,
 }
 
 impl PodsApi {
@@ -120,10 +119,14 @@ impl Unread {
         });
         // Priority and fairness answers with plain text, and says in a header for how long.
         if self.0.status() == StatusCode::TOO_MANY_REQUESTS {
-            let seconds = retry_pause(self.0.headers(), 1).as_secs();
+            let seconds = asked_pause(self.0.headers()).as_secs();
             failure.details = serde_json::from_value(json!({"retryAfterSeconds": seconds})).ok();
         }
         failure
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.0.body().len()
     }
 
     /// What stands before the pods: where the list goes on.

@@ -144,7 +144,7 @@ const ROLLOUT: &[Need] = &[
     optional(cluster_wide(need(("", "nodes", ""), &["get"], "tell whether a target fits the pod's node"))),
     optional(cluster_wide(need(("", "pods", ""), LIST, "tell how full a node is, and who would have to leave it"))),
     optional(cluster_wide(need(("", "events", ""), LIST, "notice pods that had to leave for a larger one"))),
-    optional(cluster_wide(need(("", "nodes", ""), LIST, "see the nodes of many workloads at once"))),
+    optional(cluster_wide(need(("", "nodes", ""), FOLLOW, "see the nodes of many workloads at once"))),
     optional(cluster_wide(need(
         ("", "pods", ""),
         &["watch"],

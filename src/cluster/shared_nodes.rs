@@ -1,33 +1,33 @@
-//! All nodes listed once, and all pods on them watched once, for a fleet that would otherwise ask about each node again and again.
+//! All nodes and all pods on them, listed and watched once for a fleet that would otherwise ask about each node again and again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Node;
-use kube::Client;
-use kube::api::ListParams;
-use kube::core::{Request, Resource as _};
-use serde_json::value::RawValue;
+use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::runtime::watcher::Config;
+use kube::{Api, Client};
+use serde_json::json;
 use tokio::sync::OnceCell;
 
 use super::lifecycle::Change;
 use super::nodes::{empty_room, tenant};
-use super::pods_api::{Page, PodsApi};
+use super::pods_api::PodsApi;
 use super::seen_pod::{Names, SeenPod};
 use super::watched::Watched;
 use super::{PodChange, pod_watch};
 use crate::core::room::{Detail, NodeRoom, Tenant};
 
 /// Nodes in one page: with the names of its images, each has about 10 kB.
-const PAGE: u32 = 250;
+const PAGE: u32 = 100;
 
 pub(super) struct SharedNodes {
     client: Client,
     workloads: usize,
-    /// `None` in both: nodes cannot be listed.
+    /// `None`: the server does not say.
     count: OnceCell<Option<usize>>,
-    nodes: OnceCell<Option<BTreeMap<Arc<str>, NodeRoom>>>,
+    nodes: OnceLock<Watched<NodeRoom>>,
     pods: OnceLock<Watched<Placed>>,
 }
 
@@ -36,53 +36,43 @@ type Placed = Option<Arc<(Arc<str>, Tenant)>>;
 
 impl SharedNodes {
     pub(super) fn new(client: Client, workloads: usize) -> Self {
-        Self { client, workloads, count: OnceCell::new(), nodes: OnceCell::new(), pods: OnceLock::new() }
+        Self { client, workloads, count: OnceCell::new(), nodes: OnceLock::new(), pods: OnceLock::new() }
     }
 
-    /// Those of these nodes that were there at the first question. `None`: each is to be asked for.
+    /// Those of these nodes that are known. `None`: each is to be asked for.
     pub(super) async fn rooms(&self, names: &[Arc<str>], detail: Detail) -> Option<BTreeMap<Arc<str>, NodeRoom>> {
         if names.is_empty() || detail == Detail::WhoLeaves {
             return None;
         }
         // A few small workloads are no reason to read a large cluster.
         let count = (*self.count.get_or_init(|| self.count()).await)?;
-        if self.workloads * names.len() < count && !self.nodes.initialized() {
+        if self.workloads * names.len() < count && self.nodes.get().is_none() {
             return None;
         }
-        let nodes = self.nodes.get_or_init(|| self.list()).await.as_ref()?;
+        let only = Config::default().page_size(PAGE);
+        let nodes = self.nodes.get_or_init(|| Watched::of(self.api(), only, |node| empty_room(&json!(node))));
+        let pods = (detail == Detail::Tenants).then(|| self.pods.get_or_init(|| self.watch()));
         let mut rooms = BTreeMap::new();
-        let sees_all = detail == Detail::Tenants;
-        for node in names.iter().filter_map(|name| nodes.get(name)) {
-            rooms.insert(Arc::clone(&node.name), NodeRoom { sees_all, ..node.clone() });
+        for node in nodes.all(|node| names.contains(&node.name)).await? {
+            rooms.insert(Arc::clone(&node.name), NodeRoom { sees_all: pods.is_some(), ..node });
         }
-        if sees_all {
+        if let Some(pods) = pods {
             let is_here = |pod: &Placed| pod.as_ref().is_some_and(|pod| rooms.contains_key(&pod.0));
-            for pod in self.pods.get_or_init(|| self.watch()).all(is_here).await?.into_iter().flatten() {
+            for pod in pods.all(is_here).await?.into_iter().flatten() {
                 rooms.get_mut(&pod.0)?.tenants.push(pod.1.clone());
             }
         }
         Some(rooms)
     }
 
+    fn api(&self) -> Api<DynamicObject> {
+        Api::all_with(self.client.clone(), &ApiResource::erase::<Node>(&()))
+    }
+
     async fn count(&self) -> Option<usize> {
-        Some(1 + self.page(&ListParams::default().limit(1)).await?.metadata.remaining_item_count.unwrap_or_default())
-    }
-
-    async fn list(&self) -> Option<BTreeMap<Arc<str>, NodeRoom>> {
-        let (mut all, mut params) = (BTreeMap::new(), ListParams::default().limit(PAGE));
-        loop {
-            let Page { metadata, items } = self.page(&params).await?;
-            let rooms = items.into_iter().flatten().filter_map(|node| empty_room(&node.get().parse().ok()?));
-            all.extend(rooms.map(|room| (Arc::clone(&room.name), room)));
-            params.continue_token = metadata.next.filter(|token| !token.is_empty());
-            if params.continue_token.is_none() {
-                return Some(all);
-            }
-        }
-    }
-
-    async fn page(&self, params: &ListParams) -> Option<Page<Box<RawValue>>> {
-        self.client.request(Request::new(Node::url_path(&(), None)).list(params).ok()?).await.ok()
+        let list = self.api().list(&ListParams::default().limit(1)).await.ok()?.metadata;
+        let others = if list.continue_.is_none_or(|token| token.is_empty()) { 0 } else { list.remaining_item_count? };
+        usize::try_from(1 + others).ok()
     }
 
     fn watch(&self) -> Watched<Placed> {

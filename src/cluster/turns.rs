@@ -6,14 +6,16 @@ use std::time::Duration;
 use http::header::{HeaderMap, RETRY_AFTER};
 use http::{Request, Response, StatusCode};
 use kube::client::Body;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 const FIRST_RETRY: Duration = Duration::from_millis(200);
 /// So many calls that are no watches are on their way at once, however many workloads this process works on.
 const AT_ONCE: usize = 100;
 /// The most that priority and fairness asks for. No wait is longer, whatever `Retry-After` says: it may say a day.
-const LONGEST_RETRY: Duration = Duration::from_secs(32);
+const LONGEST_ASKED: Duration = Duration::from_secs(32);
+/// A read has 30 s for all of its tries.
+const LONGEST_RETRY: Duration = Duration::from_secs(5);
 /// So long after "too many requests" reads go out two at a time. Priority and fairness asks for longer and longer pauses while
 /// it has to refuse, as it would if all came back together.
 const CAREFUL_FOR: Duration = Duration::from_mins(1);
@@ -30,20 +32,19 @@ impl Turns {
         Self { all: Semaphore::const_new(AT_ONCE), careful: Semaphore::const_new(2), refused: Mutex::new(None) }
     }
 
-    pub(super) async fn take(&self) -> Option<SemaphorePermit<'_>> {
-        self.all.acquire().await.ok()
-    }
-
-    /// One try of a read.
-    pub(super) async fn read<B, E>(
+    /// One try of a call, when it is its turn.
+    pub(super) async fn of<B, E>(
         &self,
-        read: impl Future<Output = Result<Response<B>, E>>,
+        is_read: bool,
+        call: impl Future<Output = Result<Response<B>, E>>,
     ) -> Result<Response<B>, E> {
         let refused = || self.refused.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_careful = refused().is_some_and(|at| at.elapsed() < CAREFUL_FOR);
-        let _turn = if is_careful { self.careful.acquire().await.ok() } else { None };
-        let answer = read.await?;
-        if answer.status() == StatusCode::TOO_MANY_REQUESTS {
+        let is_careful = is_read && refused().is_some_and(|at| at.elapsed() < CAREFUL_FOR);
+        // In this order: reads that wait for each other keep no patch waiting.
+        let _careful = if is_careful { self.careful.acquire().await.ok() } else { None };
+        let _turn = self.all.acquire().await;
+        let answer = call.await?;
+        if is_read && answer.status() == StatusCode::TOO_MANY_REQUESTS {
             *refused() = Some(Instant::now());
         }
         Ok(answer)
@@ -62,9 +63,13 @@ pub(super) const fn is_passing(status: StatusCode) -> bool {
 
 /// What the server asks for, else doubling from [`FIRST_RETRY`]; never more than [`LONGEST_RETRY`].
 pub(super) fn retry_pause(headers: &HeaderMap, attempt: u32) -> Duration {
-    let asked = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(|value| value.parse().ok());
-    let own = FIRST_RETRY * 2_u32.saturating_pow(attempt - 1);
-    asked.map_or(own, Duration::from_secs).max(own).min(LONGEST_RETRY)
+    asked_pause(headers).max(FIRST_RETRY * 2_u32.saturating_pow(attempt - 1)).min(LONGEST_RETRY)
+}
+
+/// Zero where the server asks for none.
+pub(super) fn asked_pause(headers: &HeaderMap) -> Duration {
+    let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    Duration::from_secs(seconds.unwrap_or_default()).min(LONGEST_ASKED)
 }
 
 #[cfg(test)]
@@ -78,7 +83,7 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(1)).await;
             Response::builder().status(status).body(())
         };
-        futures::future::join_all((0..10).map(|_| turns.read(read()))).await;
+        futures::future::join_all((0..10).map(|_| turns.of(true, read()))).await;
         begun.elapsed().as_secs()
     }
 

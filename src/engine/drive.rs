@@ -47,7 +47,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// So many times as long as a look took, what comes is gathered for the next one: ten thousand pods take milliseconds to look at.
 const REST: u32 = 40;
-/// So many answers end the rest: a fast server must not run out of patches.
+/// So many answers end the rest, and so does the last one: a fast server must not run out of patches.
 const ENOUGH_ANSWERS: usize = 25;
 /// A process that was stopped in the middle of a look did not look for that long.
 const LONGEST_REST: Duration = Duration::from_millis(100);
@@ -272,7 +272,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
                 Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.note(input, journal),
                 Some(change) = self.pods.next() => self.note_change(change),
                 () = &mut rested => break,
-                () = std::future::ready(()), if self.answers.len() >= ENOUGH_ANSWERS => break,
+                () = std::future::ready(()), if self.has_enough_answers() => break,
             }
         }
         self.allowance.shake(std::mem::take(&mut self.sighting.fallen));
@@ -287,6 +287,10 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
             self.deadline = None;
             self.command = Some(Command::TimedOut);
         }
+    }
+
+    fn has_enough_answers(&self) -> bool {
+        self.answers.len() >= ENOUGH_ANSWERS || !self.answers.is_empty() && self.inputs.is_empty()
     }
 
     fn next_look(&self) -> Instant {

@@ -202,7 +202,12 @@ impl Store for KubeStore {
     }
 
     async fn list(&self, namespace: Option<&str>) -> Result<Vec<Listed>, StoreError> {
-        let maps = self.maps(namespace).await?;
+        let api = match namespace {
+            Some(namespace) => Api::<ConfigMap>::namespaced(self.read.clone(), namespace),
+            None => Api::<ConfigMap>::all(self.read.clone()),
+        };
+        let params = ListParams::default().labels(&records());
+        let maps = api.list(&params).await.map_err(|e| unread("cannot list records", &e))?.items;
         Ok(maps
             .into_iter()
             .filter_map(|map| {
@@ -215,15 +220,6 @@ impl Store for KubeStore {
 }
 
 impl KubeStore {
-    async fn maps(&self, namespace: Option<&str>) -> Result<Vec<ConfigMap>, StoreError> {
-        let api = match namespace {
-            Some(namespace) => Api::<ConfigMap>::namespaced(self.read.clone(), namespace),
-            None => Api::<ConfigMap>::all(self.read.clone()),
-        };
-        let params = ListParams::default().labels(&records());
-        Ok(api.list(&params).await.map_err(|e| unread("cannot list records", &e))?.items)
-    }
-
     async fn find(&self, subject: &Subject) -> Result<Option<ConfigMap>, StoreError> {
         let found = self.read_api(subject).get_opt(&object_name(&subject.workload)).await;
         found.map_err(|e| unread("cannot read the record", &e))

@@ -257,7 +257,11 @@ impl Pod {
             }
             // Gone shows in the pods themselves; a lost right ends the process.
             ResizeAnswer::Gone | ResizeAnswer::Forbidden { .. } => again(Duration::from_secs(1)),
-            ResizeAnswer::TooMany { wait, .. } => again(*wait),
+            // The pace of the run says when. That wait is the server's, and no fault of the pod.
+            ResizeAnswer::TooMany { .. } => {
+                self.began = None;
+                again(Duration::ZERO)
+            }
             ResizeAnswer::Busy { .. } | ResizeAnswer::Lost { .. } => {
                 again(Duration::from_millis(500 << tries.min(8)).min(LONGEST_RETRY))
             }

@@ -33,6 +33,12 @@ fn one_of_many(stage: &Stage) -> Actor {
     ann
 }
 
+fn too_many(seconds: u32) -> Fault {
+    Fault::Answer(
+        Failure::new(429, "TooManyRequests", "Too many requests, please try again later.").retry_after(seconds),
+    )
+}
+
 fn reads(stage: &Stage, part: &str) -> usize {
     stage.sandbox.requests().iter().filter(|seen| seen.method == "GET" && seen.path.contains(part)).count()
 }
@@ -51,8 +57,7 @@ async fn a_server_with_too_many_requests_gets_none_and_then_no_more_than_it_take
         let mut noted = noted.lock().unwrap();
         let is_taken = noted.iter().filter(|(at, is_taken)| *is_taken && at.elapsed() < TAKES).count() < 4;
         noted.push((Instant::now(), is_taken));
-        let many = Failure::new(429, "TooManyRequests", "Too many requests, please try again later.");
-        if is_taken { Fault::Delay(TAKES) } else { Fault::Answer(many.retry_after(7)) }
+        if is_taken { Fault::Delay(TAKES) } else { too_many(7) }
     })));
     assert_eq!(stage.actor("ann").act(Wish::Rollout(MORE, at_once())).await.unwrap().exit_code, 0);
     assert!(stage.all_have("150m"));
@@ -120,4 +125,18 @@ async fn a_fleet_knows_of_nodes_what_each_would_say(
     assert_eq!(reads(&stage, "/nodes"), single);
     assert_ne!(after, before);
     assert_eq!(after, rooms(&stage.actor("bob")).await);
+}
+
+/// Like an outage: it says nothing about the values, and a rollback would not get through either.
+#[tokio::test(start_paused = true)]
+async fn the_time_that_the_server_asks_for_fails_no_pod() {
+    let stage = wide(3).await;
+    for (wish, cpu) in [(Wish::Rollout(MORE, at_once()), "150m"), (Wish::RollBack, "100m")] {
+        let until = Instant::now() + at_once().resize_timeout * 2;
+        stage.sandbox.intercept(Some(Arc::new(move |_, seen: &Seen| {
+            if seen.path.ends_with("/resize") && Instant::now() < until { too_many(32) } else { Fault::None }
+        })));
+        assert_eq!(stage.actor("ann").act(wish).await.unwrap().exit_code, 0);
+        assert!(stage.all_have(cpu));
+    }
 }
