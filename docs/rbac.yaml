@@ -68,7 +68,7 @@ rules:
   resources: ["mutatingadmissionpolicies"]
   verbs: ["get", "list"]
 - apiGroups: ["admissionregistration.k8s.io"]
-  resources: ["mutatingwebhookconfigurations"]
+  resources: ["mutatingadmissionpolicybindings", "mutatingwebhookconfigurations"]
   verbs: ["list"]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

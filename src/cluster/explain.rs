@@ -13,6 +13,9 @@ pub enum CallError {
     /// No connection: the request was not sent.
     #[error("cannot reach the API server {server}: {reason}")]
     Unreachable { server: String, reason: String },
+    /// The request was not let in.
+    #[error("the API server {server} has just come back, and does not let us in yet")]
+    Starting { server: String },
     /// The request may have been carried out.
     #[error("the API server {server} did not answer {method} {path} within {}", humantime::format_duration(*after))]
     Timeout { server: String, method: String, path: String, after: Duration },
@@ -55,7 +58,11 @@ impl CallError {
     pub fn may_have_acted(&self) -> bool {
         match self {
             Self::Timeout { .. } | Self::Lost { .. } => true,
-            Self::Unreachable { .. } | Self::WebPage { .. } | Self::Redirect { .. } | Self::Credentials { .. } => false,
+            Self::Unreachable { .. }
+            | Self::Starting { .. }
+            | Self::WebPage { .. }
+            | Self::Redirect { .. }
+            | Self::Credentials { .. } => false,
         }
     }
 }

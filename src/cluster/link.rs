@@ -15,6 +15,7 @@ use kube::client::Body;
 use tokio::time::Instant;
 use tower::BoxError;
 
+use super::comeback::Comeback;
 use super::connect::{ConnectError, Invocation};
 use super::explain::{self, CallError};
 use super::protobuf::{self, PROTOBUF};
@@ -88,6 +89,7 @@ pub struct Link {
     seen_warnings: Mutex<BTreeSet<String>>,
     clock_skew: Mutex<Option<SignedDuration>>,
     turns: Turns,
+    comeback: Comeback,
     /// Only where many workloads are worked on.
     shared: OnceLock<Recent<String, Response<Body>>>,
 }
@@ -126,6 +128,7 @@ impl Link {
             seen_warnings: Mutex::default(),
             clock_skew: Mutex::default(),
             turns: Turns::new(),
+            comeback: Comeback::default(),
             shared: OnceLock::new(),
         })
     }
@@ -287,7 +290,9 @@ impl Link {
             let pause = match &outcome {
                 Ok(answer) if is_passing(answer.status()) => retry_pause(answer.headers(), attempt),
                 // A server that cannot be reached is told at once; a connection that broke is worth another try.
-                Err(error) if matches!(error.downcast_ref(), Some(CallError::Lost { .. })) => {
+                Err(error)
+                    if matches!(error.downcast_ref(), Some(CallError::Lost { .. } | CallError::Starting { .. })) =>
+                {
                     retry_pause(&HeaderMap::new(), attempt)
                 }
                 Ok(_) | Err(_) => return outcome,
@@ -344,6 +349,9 @@ impl Link {
             });
         }
         let answer = result.map_err(|error| self.call_error(error, &method, uri.path()))?;
+        if self.comeback.is_early(answer.status()) {
+            return Err(CallError::Starting { server: self.server.clone() }.into());
+        }
         self.note_date(answer.headers(), sent_at, latency);
         self.note_warnings(answer.headers());
         Ok(answer)
@@ -364,6 +372,7 @@ impl Link {
         };
         let (server, reason) = (self.server.clone(), explain::root(transport));
         if transport.is_connect() {
+            self.comeback.expect();
             let through = self.proxy.as_ref().map(|proxy| format!(" through the proxy {proxy}"));
             return CallError::Unreachable { server: server + &through.unwrap_or_default(), reason }.into();
         }

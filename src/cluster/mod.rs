@@ -17,6 +17,7 @@ mod altered;
 mod annotations;
 pub mod answer;
 mod argo;
+mod comeback;
 mod identity;
 mod mutators;
 mod plugin;

@@ -10,6 +10,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use kube::api::WatchParams;
 use tokio::time::Instant;
 
+use super::comeback::READS_ROLES;
 use super::kube_cluster::{View, list_pods};
 use super::pod_events::{Event, Events};
 use super::pods_api::PodsApi;
@@ -30,10 +31,6 @@ const WATCH_SECONDS: u32 = 280;
 
 /// The server answers the call at once, whenever the first news comes.
 const OPENS_WITHIN: Duration = Duration::from_secs(10);
-
-/// A refusal counts when it has held for this long: an API server that has just started refuses everybody but its
-/// administrators until it has read the roles and the service accounts.
-const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
 
 /// After so many watches in a row that ended without having said anything, pods are listed again: something in between
 /// ends them before the news comes through, and lists do come through.
@@ -227,7 +224,7 @@ impl<P: Send + 'static> Watch<P> {
     /// Told as blindness until it has held for long enough to be final.
     fn refused(&mut self, reason: String, again: State) -> State {
         let since = *self.refused_since.get_or_insert_with(Instant::now);
-        if since.elapsed() >= REFUSAL_HOLDS {
+        if since.elapsed() >= READS_ROLES {
             self.ready.push_back(PodChange::Refused(reason));
             return State::Over;
         }

@@ -166,6 +166,11 @@ const ROLLOUT: &[Need] = &[
         "name the policy that changes a resize on its way",
     ))),
     optional(cluster_wide(need(
+        (ADMISSION, "mutatingadmissionpolicybindings", ""),
+        LIST,
+        "see once for many workloads that no values wait for their templates",
+    ))),
+    optional(cluster_wide(need(
         (ADMISSION, "mutatingwebhookconfigurations", ""),
         LIST,
         "name the webhook that changes a resize on its way",

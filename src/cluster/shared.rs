@@ -44,9 +44,9 @@ pub(super) fn holds_for(request: &Request<Body>) -> Duration {
     if request.uri().path().contains(RIGHTS) { Duration::from_mins(10) } else { A_MOMENT }
 }
 
-/// What may be told to others: also that something is not there.
+/// What may be told to others: also that something is not there, or may not be read.
 pub(super) fn copy(answer: &Response<Body>) -> Option<Response<Body>> {
-    if !answer.status().is_success() && answer.status() != StatusCode::NOT_FOUND {
+    if !answer.status().is_success() && !matches!(answer.status(), StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
         return None;
     }
     let mut copy = Response::new(answer.body().try_clone()?);

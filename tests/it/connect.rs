@@ -107,6 +107,26 @@ async fn a_read_is_retried_while_the_server_is_busy() {
     assert_eq!(server.received_requests().await.unwrap().len(), 3);
 }
 
+/// It refuses everybody but its administrators until it has read the roles.
+#[tokio::test]
+async fn a_server_that_has_just_come_back_takes_no_right_away() {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let connection = open(options(&format!("http://{}", socket.local_addr().unwrap())), Invocation::default()).await;
+    pods(&connection.read).get("web-0").await.unwrap_err();
+    let server = MockServer::builder().listener(socket.listen(8).unwrap().into_std().unwrap()).start().await;
+    Mock::given(wiremock::matchers::any())
+        .respond_with(ResponseTemplate::new(403))
+        .up_to_n_times(2)
+        .mount(&server)
+        .await;
+    Mock::given(method("GET")).respond_with(ResponseTemplate::new(200).set_body_json(pod())).mount(&server).await;
+    let maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
+    let error = maps.create(&PostParams::default(), &ConfigMap::default()).await.unwrap_err();
+    assert_eq!(call_error(&error).map(|error| !error.may_have_acted()), Some(true), "{error}");
+    pods(&connection.read).get("web-0").await.unwrap();
+}
+
 #[tokio::test]
 async fn a_retry_that_would_miss_the_deadline_gives_the_servers_answer() {
     let server = answering(busy().insert_header("Retry-After", "86400")).await;

@@ -1,0 +1,54 @@
+//! An API server that has just started refuses everybody but its administrators, until it has read the roles and the service
+//! accounts. Such a refusal takes no right away.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use http::StatusCode;
+use tokio::time::Instant;
+
+/// So long that may take.
+pub(super) const READS_ROLES: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct Comeback(Mutex<Server>);
+
+#[derive(Default)]
+enum Server {
+    #[default]
+    There,
+    Away,
+    Back(Instant),
+}
+
+impl Comeback {
+    /// The server could not be reached.
+    pub(super) fn expect(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Server::Away;
+    }
+
+    /// Takes note of an answer, and says whether it is a refusal that came too early to count.
+    pub(super) fn is_early(&self, answer: StatusCode) -> bool {
+        let mut server = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Server::Away = *server {
+            *server = Server::Back(Instant::now());
+        }
+        matches!(answer.as_u16(), 401 | 403) && matches!(*server, Server::Back(at) if at.elapsed() < READS_ROLES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_counts_except_just_after_the_first_answer() {
+        let comeback = Comeback::default();
+        assert!(!comeback.is_early(StatusCode::FORBIDDEN));
+        comeback.expect();
+        tokio::time::advance(Duration::from_mins(1)).await;
+        assert!(comeback.is_early(StatusCode::FORBIDDEN) && !comeback.is_early(StatusCode::NOT_FOUND));
+        tokio::time::advance(READS_ROLES).await;
+        assert!(!comeback.is_early(StatusCode::FORBIDDEN));
+    }
+}
