@@ -12,6 +12,7 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use jiff::{SignedDuration, Timestamp};
 use kube::client::Body;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tower::BoxError;
 
@@ -180,7 +181,7 @@ impl Link {
     }
 
     /// One call of a client: the answer that another one was given just now, or one of its own.
-    async fn call(&self, mode: Mode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    async fn call(self: &Arc<Self>, mode: Mode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let shared = self.shared.get().filter(|_| mode == Mode::Read);
         match shared.and_then(|shared| Some((shared, shared::question(&request)?))) {
             Some((shared, question)) => {
@@ -191,46 +192,49 @@ impl Link {
     }
 
     /// With everything around it.
-    async fn ask(&self, mode: Mode, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    async fn ask(self: &Arc<Self>, mode: Mode, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
         {
             let headers = self.headers.read().unwrap_or_else(PoisonError::into_inner);
             request.headers_mut().extend(headers.clone());
         }
-        self.renew_at_end().await;
+        if self.has_ended() {
+            apart(Arc::clone(self).renew_at_end()).await?;
+        }
         let generation = self.current().generation;
         let again = copy(&request);
         let answer = self.bounded(mode, request).await?;
         if answer.status() == StatusCode::UNAUTHORIZED
             && let Some(again) = again
-            && self.renew_after_refusal(generation).await?
+            && apart(Arc::clone(self).renew_after_refusal(generation)).await??
         {
             // The server did not act on a request that it did not let in: sending it again is safe for every verb.
             let answer = self.bounded(mode, again).await?;
             if answer.status() == StatusCode::UNAUTHORIZED {
-                *self.renewal.lock().await = Some(Instant::now());
+                let link = Arc::clone(self);
+                apart(async move { *link.renewal.lock().await = Some(Instant::now()) }).await?;
             }
             return Ok(answer);
         }
         Ok(answer)
     }
 
+    fn has_ended(&self) -> bool {
+        self.rebuild.is_some() && self.valid_until().is_some_and(|end| Timestamp::now() >= end)
+    }
+
     /// Not before: a person may be asked each time. A call that the end overtakes is refused, and sent again.
-    async fn renew_at_end(&self) {
-        let ended = |link: &Self| link.valid_until().is_some_and(|end| Timestamp::now() >= end);
-        if self.rebuild.is_none() || !ended(self) {
-            return;
-        }
+    async fn renew_at_end(self: Arc<Self>) {
         let mut failed = self.renewal.lock().await;
-        if !ended(self) || failed.is_some_and(|at| at.elapsed() < RENEWAL_PAUSE) {
+        if !self.has_ended() || failed.is_some_and(|at| at.elapsed() < RENEWAL_PAUSE) {
             return;
         }
         // By the server's clock the old ones may still do; if not, the 401 says why.
-        let renewed = self.replace().await.is_ok() && !ended(self);
+        let renewed = self.replace().await.is_ok() && !self.has_ended();
         *failed = (!renewed).then(Instant::now);
     }
 
     /// Whether the call should be sent again: the credentials are newer than those it was refused with.
-    async fn renew_after_refusal(&self, refused: u64) -> Result<bool, BoxError> {
+    async fn renew_after_refusal(self: Arc<Self>, refused: u64) -> Result<bool, BoxError> {
         if self.rebuild.is_none() {
             return Ok(false);
         }
@@ -424,6 +428,11 @@ impl Link {
     }
 }
 
+/// Work that other calls wait for goes on by itself: its caller may be waiting for one of them. It ends when the caller gives up.
+async fn apart<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T, JoinError> {
+    JoinSet::from_iter([work]).join_next().await.expect("there is one")
+}
+
 /// A header value from text that may hold anything; what cannot be a header is left out.
 fn set_header(headers: &mut HeaderMap, name: HeaderName, text: &str) {
     match HeaderValue::from_str(text) {
@@ -470,3 +479,7 @@ fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
     };
     ends || bytes.is_empty()
 }
+
+#[cfg(test)]
+#[path = "link_tests.rs"]
+mod tests;

@@ -1,0 +1,22 @@
+//! Calls that share one renewal of the credentials.
+
+use futures::FutureExt as _;
+
+use super::*;
+
+fn answering(status: u16) -> kube::Client {
+    let answer = move |_: Request<Body>| async move { Response::builder().status(status).body(Body::empty()) };
+    kube::Client::new(tower::service_fn(answer), "shop")
+}
+
+/// A run does not read its watch while it waits for a write of the record.
+#[tokio::test(start_paused = true)]
+async fn a_call_that_nobody_waits_for_now_holds_up_no_renewal() {
+    let rebuild: Rebuild = Box::new(|| tokio::time::sleep(Duration::from_secs(2)).map(|()| Ok(answering(200))).boxed());
+    let link = Link::new((String::new(), None), answering(401), None, Invocation::default(), Some(rebuild));
+    let call = || Box::pin(link.call(Mode::Write, Request::new(Body::empty())));
+    let mut first = call();
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut first).await.is_err(), "it has begun to renew them");
+    let second = tokio::time::timeout(Duration::from_mins(1), call()).await.expect("an answer");
+    assert_eq!([second.unwrap().status(), first.await.unwrap().status()], [StatusCode::OK; 2]);
+}
