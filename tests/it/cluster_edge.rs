@@ -64,12 +64,17 @@ async fn missing(kubeconfig: &std::path::Path, namespace: &str, user: &str) -> V
 }
 
 /// What a role of a namespace cannot give: to see nodes, other people's pods, and what changes pods at admission.
-const OF_CLUSTER: [&str; 6] = [
+const OF_CLUSTER: [&str; 11] = [
     "get nodes",
     "list pods",
     "list events",
+    "list nodes",
+    "watch nodes",
+    "watch pods",
+    "watch events",
     "get mutatingadmissionpolicies.admissionregistration.k8s.io",
     "list mutatingadmissionpolicies.admissionregistration.k8s.io",
+    "list mutatingadmissionpolicybindings.admissionregistration.k8s.io",
     "list mutatingwebhookconfigurations.admissionregistration.k8s.io",
 ];
 /// Nobody has it where the autoscaler is not installed.
