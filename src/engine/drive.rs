@@ -25,6 +25,7 @@ use super::hold::{Hold, Renewed};
 use super::journal::Journal;
 use super::operate::{Intention, Operator};
 use super::pulse::{Pulse, Silence, ask_for_life};
+use super::rest::Rest;
 use super::seen_time::SeenTime;
 use super::sighting::Sighting;
 use super::{EngineError, Report};
@@ -45,12 +46,8 @@ use crate::store::{Store, StoreError, Stored, Version};
 /// How often the loop looks although nothing was heard: timeouts are judged on looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// So many times as long as a look took, what comes is gathered for the next one: ten thousand pods take milliseconds to look at.
-const REST: u32 = 40;
 /// So many answers end the rest, and so does the last one: a fast server must not run out of patches.
 const ENOUGH_ANSWERS: usize = 25;
-/// A process that was stopped in the middle of a look did not look for that long.
-const LONGEST_REST: Duration = Duration::from_millis(100);
 
 /// After a pause like this between two looks the process stood still (SIGSTOP, a sleeping machine) or waited for an answer
 /// to a write: what it knows of the pods is that old, and time alone must not fail them.
@@ -127,8 +124,7 @@ struct Loop<'a, C, S> {
     record: Chore,
     deadline: Option<Instant>,
     wake_at: Option<Instant>,
-    /// There is no look before.
-    rests_until: Instant,
+    rest: Rest,
     /// What limits are measured in.
     time: SeenTime,
     /// The record is not there any more, and nobody has looked yet whether its workload is.
@@ -181,7 +177,7 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
         let changed = changed.as_ref();
         let begun = Instant::now();
         let outcome = step(rollout, &Observation { changed, measured, kept, ..state.observation(command, answers) });
-        state.rests_until = Instant::now() + (begun.elapsed() * REST).min(LONGEST_REST);
+        state.rest.begin(Instant::now(), begun.elapsed());
         let Step { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
         rollout = next;
         if let Some(traffic) = by.traffic {
@@ -242,7 +238,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
             record: Chore::at(now + RECORD_EVERY),
             deadline,
             wake_at: None,
-            rests_until: now,
+            rest: Rest::over(now),
             time: SeenTime::new(),
             record_missing: false,
             record_gone: false,
@@ -264,7 +260,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
             () = tokio::time::sleep_until(until) => {}
         }
         self.note_gap();
-        let rested = tokio::time::sleep_until(self.rests_until);
+        let rested = tokio::time::sleep_until(self.rest.until);
         tokio::pin!(rested);
         loop {
             tokio::select! {

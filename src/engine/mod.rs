@@ -17,6 +17,7 @@ mod operate;
 mod past;
 mod pulse;
 pub mod respond;
+mod rest;
 mod seen_time;
 mod sighting;
 mod traffic;
