@@ -1,7 +1,8 @@
 //! The pods of a namespace, listed and watched once for many workloads: for each list by labels the API server looks through all of
 //! them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -24,7 +25,7 @@ pub(super) struct SharedPods {
 /// A pod with its labels in one text: `app=web,tier=front`.
 #[derive(Clone)]
 struct Labelled {
-    labels: Box<str>,
+    labels: Arc<str>,
     pod: PodView,
 }
 
@@ -39,6 +40,8 @@ impl Labelled {
 #[derive(Default)]
 struct Seen {
     pods: BTreeMap<PodUid, Labelled>,
+    /// The pods that have the same labels: a selector is tried once for all of them.
+    alike: BTreeMap<Arc<str>, BTreeSet<PodUid>>,
     is_listed: bool,
     is_blind: bool,
     readers: Vec<Reader>,
@@ -96,19 +99,39 @@ impl SharedPods {
 
 impl Seen {
     fn picked(&self, selector: &str) -> Vec<PodView> {
-        let picked = self.pods.values().filter(|one| picks(selector, &one.labels));
-        picked.map(|one| one.pod.clone()).collect()
+        let picked = self.alike.iter().filter(|(labels, _)| picks(selector, labels));
+        let uids = picked.flat_map(|(_, uids)| uids).collect::<BTreeSet<_>>();
+        uids.into_iter().map(|uid| self.pods[uid].pod.clone()).collect()
+    }
+
+    /// Files a pod under its labels, which are then held once.
+    fn file(&mut self, one: Labelled) -> (PodUid, Labelled) {
+        let alike = self.alike.entry(one.labels);
+        let labels = Arc::clone(alike.key());
+        alike.or_default().insert(one.pod.uid.clone());
+        (one.pod.uid.clone(), Labelled { labels, pod: one.pod })
+    }
+
+    fn remove(&mut self, uid: &PodUid) -> Option<Labelled> {
+        let one = self.pods.remove(uid)?;
+        if self.alike.get_mut(&one.labels).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
+            self.alike.remove(&one.labels);
+        }
+        Some(one)
     }
 
     fn note(&mut self, change: PodChange<Labelled>) {
         match change {
             PodChange::Listed(all) => {
-                self.pods = all.into_iter().map(|one| (one.pod.uid.clone(), one)).collect();
+                self.alike.clear();
+                self.pods = all.into_iter().map(|one| self.file(one)).collect();
                 self.is_listed = true;
                 self.tell(|seen, reader| Some(PodChange::Listed(seen.picked(&reader.selector))));
             }
             PodChange::Seen(one) => {
-                let before = self.pods.insert(one.pod.uid.clone(), one.clone());
+                let before = self.remove(&one.pod.uid);
+                let (uid, one) = self.file(one);
+                self.pods.insert(uid, one.clone());
                 self.tell(|_, reader| {
                     let was_picked = || before.as_ref().is_some_and(|one| picks(&reader.selector, &one.labels));
                     if picks(&reader.selector, &one.labels) {
@@ -119,7 +142,7 @@ impl Seen {
                 });
             }
             PodChange::Deleted(uid) => {
-                let Some(one) = self.pods.remove(&uid) else { return };
+                let Some(one) = self.remove(&uid) else { return };
                 self.tell(|_, reader| picks(&reader.selector, &one.labels).then(|| PodChange::Deleted(uid.clone())));
             }
             PodChange::Blind(message) => {
@@ -211,6 +234,22 @@ mod tests {
         assert_eq!((told(&mut web), told(&mut one)), (vec!["+a".to_owned()], vec!["-a".to_owned()]));
         note(&shared, [PodChange::Deleted(PodUid::new("a")), PodChange::Deleted(PodUid::new("b"))]);
         assert_eq!((told(&mut web), told(&mut one)), (vec!["-a".to_owned()], Vec::new()));
+    }
+
+    #[test]
+    fn a_pod_is_found_by_the_labels_that_it_has_now() {
+        let mut seen = Seen::default();
+        for (change, web, sets_of_labels) in [
+            (PodChange::Listed(vec![pod("a", "app=web,hash=2"), pod("b", "app=web"), pod("c", "app=web")]), "a b c", 2),
+            (PodChange::Seen(pod("b", "app=web")), "a b c", 2),
+            (PodChange::Seen(pod("b", "app=db")), "a c", 3),
+            (PodChange::Deleted(PodUid::new("a")), "c", 2),
+            (PodChange::Listed(vec![pod("d", "app=web")]), "d", 1),
+        ] {
+            seen.note(change);
+            assert_eq!(short(PodChange::Listed(seen.picked("app=web"))), web);
+            assert_eq!(seen.alike.len(), sets_of_labels);
+        }
     }
 
     #[tokio::test]
