@@ -11,12 +11,14 @@ use super::registry::{EVENTS, NODES, PODS};
 use super::resources::{self, Amounts};
 use super::storage::Key;
 use super::world::{Work, World, is_deleting};
-use super::{kubelet_faults, kubelet_resize, kubelet_status};
+use super::{kubelet_faults, kubelet_resize, kubelet_startup, kubelet_status};
 
 /// Something a kubelet does later. The number is the pod's resize epoch: a timer of an older epoch is void.
 #[derive(Clone, Debug)]
 pub(super) enum Timer {
     Start(String),
+    Startup(String),
+    Deadline(String),
     Ready(String),
     Stopped(String),
     See(String),
@@ -43,6 +45,8 @@ impl Timer {
     fn uid(&self) -> Option<&str> {
         match self {
             Self::Start(uid)
+            | Self::Startup(uid)
+            | Self::Deadline(uid)
             | Self::Ready(uid)
             | Self::Stopped(uid)
             | Self::See(uid)
@@ -74,6 +78,8 @@ pub(super) struct ContainerRun {
     pub restarts: u32,
     pub state: ContainerState,
     pub last: Option<Value>,
+    /// It has not finished starting, so it cannot be ready.
+    pub starting: bool,
     pub ready: bool,
     /// What the kubelet has admitted.
     pub allocated: Value,
@@ -112,6 +118,8 @@ pub(super) struct PodRun {
     pub started: bool,
     pub start_time: String,
     pub stopping: bool,
+    /// The pod is in phase Failed, with this `status.reason` unless that is empty.
+    pub failed: Option<&'static str>,
     pub observed: i64,
     pub pending: Option<Pending>,
     pub progress: Option<Progress>,
@@ -188,6 +196,9 @@ pub(super) fn read(world: &mut World, key: &Key) {
     if !world.kubelets.pods.contains_key(&uid) {
         admit(world, key, &uid, &pod);
         world.after(behaviour.start_delay, Timer::Start(uid.clone()));
+        if let Some(seconds) = pod["spec"]["activeDeadlineSeconds"].as_u64() {
+            world.after(Duration::from_secs(seconds), Timer::Deadline(uid.clone()));
+        }
     }
     recount(world, &uid, &pod);
     let Some(run) = world.kubelets.pods.get_mut(&uid) else { return };
@@ -213,6 +224,7 @@ fn admit(world: &mut World, key: &Key, uid: &str, pod: &Value) {
             restarts: 0,
             state: ContainerState::Waiting { reason: "ContainerCreating", message: String::new() },
             last: None,
+            starting: false,
             ready: false,
             allocated: c["resources"].clone(),
             actual: c["resources"].clone(),
@@ -228,6 +240,7 @@ fn admit(world: &mut World, key: &Key, uid: &str, pod: &Value) {
         started: false,
         start_time: world.clock.stamp(),
         stopping: false,
+        failed: None,
         observed: pod["metadata"]["generation"].as_i64().unwrap_or(1),
         pending: None,
         progress: None,
@@ -283,6 +296,8 @@ pub(super) fn fire(world: &mut World, timer: Timer) {
     }
     match timer {
         Timer::Start(uid) => start(world, &uid),
+        Timer::Startup(uid) => kubelet_startup::finish(world, &uid),
+        Timer::Deadline(uid) => kubelet_startup::deadline_exceeded(world, &uid),
         Timer::Ready(uid) => ready(world, &uid),
         Timer::Stopped(uid) => stopped(world, &uid),
         Timer::See(uid) => kubelet_resize::see(world, &uid),
@@ -304,15 +319,22 @@ pub(super) fn fire(world: &mut World, timer: Timer) {
 fn start(world: &mut World, uid: &str) {
     let now = world.clock.stamp();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
-    if run.stopping {
+    if run.stopping || run.failed.is_some() {
         return;
     }
-    run.started = true;
     let key = run.key.clone();
     let Some(pod) = world.get(&PODS, &key) else { return };
     let behaviour = world.rules.of(&pod);
     let ready = behaviour.ready_delay.is_zero() && !behaviour.never_ready;
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+    if behaviour.image_pull_fails {
+        for container in &mut run.containers {
+            container.state = ContainerState::Waiting { reason: "ImagePullBackOff", message: String::new() };
+        }
+        world.after(behaviour.retry_period, Timer::Start(uid.to_owned()));
+        return kubelet_status::write(world, uid);
+    }
+    run.started = true;
     run.observed = pod["metadata"]["generation"].as_i64().unwrap_or(1);
     run.own = pod["spec"]["resources"].clone();
     let specs: Vec<Value> = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone()).collect();
@@ -324,6 +346,7 @@ fn start(world: &mut World, uid: &str) {
         container.actual = spec.clone();
         container.born = spec;
     }
+    kubelet_startup::begin(world, uid);
     kubelet_status::write(world, uid);
     if !ready && !behaviour.never_ready {
         world.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
@@ -333,7 +356,7 @@ fn start(world: &mut World, uid: &str) {
 fn ready(world: &mut World, uid: &str) {
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
     for container in &mut run.containers {
-        container.ready = matches!(container.state, ContainerState::Running { .. });
+        container.ready = !container.starting && matches!(container.state, ContainerState::Running { .. });
     }
     kubelet_status::write(world, uid);
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::kubelet::{ContainerState, PodRun, Timer};
+use super::kubelet_startup;
 use super::kubelet_status;
 use super::registry::PODS;
 use super::resources;
@@ -65,9 +66,14 @@ pub(super) fn crash(world: &mut World, uid: &str, epoch: u64, oom: bool) {
     let (crashes, key) = (run.crashes, run.key.clone());
     let Some(index) = run.containers.iter().position(|c| !c.sidecar) else { return };
     let (reason, code) = if oom { ("OOMKilled", 137) } else { ("Error", 1) };
+    let restarts = world.get(&PODS, &key).is_some_and(|pod| pod["spec"]["restartPolicy"] != "Never");
     terminate(world, uid, index, reason, code);
     let now = world.clock.stamp();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+    if !restarts {
+        run.failed = Some("");
+        return kubelet_status::write(world, uid);
+    }
     let container = &mut run.containers[index];
     if let ContainerState::Terminated(last) = &container.state {
         container.last = Some(last.clone());
@@ -94,6 +100,7 @@ pub(super) fn crash(world: &mut World, uid: &str, epoch: u64, oom: bool) {
 }
 
 fn again(world: &mut World, uid: &str, epoch: u64, oom: bool) {
+    kubelet_startup::begin(world, uid);
     let key = world.kubelets.pods.get(uid).map(|r| r.key.clone());
     let Some(pod) = key.and_then(|k| world.get(&PODS, &k)) else { return };
     let behaviour = world.rules.of(&pod);

@@ -35,6 +35,7 @@ fn render(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool) ->
     };
     let ended = run.stopping && run.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)));
     let phase = match (ended, run.started) {
+        _ if run.failed.is_some() => "Failed",
         (true, _) => "Succeeded",
         (false, true) => "Running",
         (false, false) => "Pending",
@@ -49,6 +50,9 @@ fn render(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool) ->
     });
     if minor >= 34 {
         status["observedGeneration"] = run.observed.into();
+    }
+    if let Some(reason) = run.failed.filter(|reason| !reason.is_empty()) {
+        status["reason"] = reason.into();
     }
     let mut init = statuses(true);
     init.extend(finished_init_containers(spec, &run.start_time));
@@ -136,10 +140,14 @@ fn conditions(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool
         ("ContainersNotReady", format!("containers with unready status: [{}]", unready.join(" ")))
     };
     let ready = unready.is_empty() && !ended;
+    let mut gates = pod["spec"]["readinessGates"].as_array().into_iter().flatten();
+    let gates_pass = gates.all(|gate| {
+        condition(pod, gate["conditionType"].as_str().unwrap_or_default()).is_some_and(|c| c["status"] == "True")
+    });
     for (kind, holds) in [
         ("PodReadyToStartContainers", run.started && !ended),
         ("Initialized", true),
-        ("Ready", ready && node_ready),
+        ("Ready", ready && node_ready && gates_pass),
         ("ContainersReady", ready),
         ("PodScheduled", true),
     ] {
@@ -147,7 +155,7 @@ fn conditions(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool
         entry.insert("type".into(), kind.into());
         entry.insert("status".into(), if holds { "True" } else { "False" }.into());
         entry.insert("lastProbeTime".into(), Value::Null);
-        if !holds && matches!(kind, "Ready" | "ContainersReady") && (node_ready || !ready) {
+        if !holds && matches!(kind, "Ready" | "ContainersReady") && !ready {
             entry.insert("reason".into(), reason.into());
             if !message.is_empty() {
                 entry.insert("message".into(), message.clone().into());

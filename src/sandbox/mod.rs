@@ -18,6 +18,7 @@ mod interceptor;
 mod kubelet;
 mod kubelet_faults;
 mod kubelet_resize;
+mod kubelet_startup;
 mod kubelet_status;
 mod lifecycle;
 mod managed;

@@ -63,6 +63,8 @@ kinds! {
     SECRETS = "" / "v1" "secrets" "secrets" "secret" "Secret" true [], [], false;
     SERVICES = "" / "v1" "services" "services" "service" "Service" true ["svc"], ["status"], false;
     SERVICE_ACCOUNTS = "" / "v1" "serviceaccounts" "serviceaccounts" "serviceaccount" "ServiceAccount" true ["sa"], [], false;
+    CLAIMS = "" / "v1" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" "PersistentVolumeClaim"
+        true ["pvc"], ["status"], false;
     EVENTS = "" / "v1" "events" "events" "event" "Event" true ["ev"], [], false;
     LIMIT_RANGES = "" / "v1" "limitranges" "limitranges" "limitrange" "LimitRange" true ["limits"], [], false;
     QUOTAS = "" / "v1" "resourcequotas" "resourcequotas" "resourcequota" "ResourceQuota" true ["quota"], ["status"], false;

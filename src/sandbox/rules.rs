@@ -37,6 +37,12 @@ pub struct Behaviour {
     pub cpu_demand: i64,
     /// CPU that a busy node leaves to each container, in millicores (`cpu-granted`).
     pub cpu_granted: Option<i64>,
+    /// With a lower memory limit, the container is OOM-killed while starting; in bytes (`startup-memory`).
+    pub startup_memory: Option<i64>,
+    /// With a lower CPU limit, the container never finishes starting; in millicores (`startup-cpu`).
+    pub startup_cpu: Option<i64>,
+    /// New pods stay in `ImagePullBackOff` (`image-pull-fails`).
+    pub image_pull_fails: bool,
     /// How long the kubelet's counters lag behind (`metrics-lag`).
     pub metrics_lag: Duration,
     /// Prometheus does not scrape the pod (`unscraped`).
@@ -80,6 +86,9 @@ impl Default for Behaviour {
             memory_usage: 4 << 20,
             cpu_demand: 10,
             cpu_granted: None,
+            startup_memory: None,
+            startup_cpu: None,
+            image_pull_fails: false,
             metrics_lag: Duration::from_secs(10),
             unscraped: false,
             stubborn: false,
@@ -113,6 +122,9 @@ impl Behaviour {
             "memory-usage" => self.memory_usage = quantity::units(text).unwrap_or(self.memory_usage),
             "cpu-demand" => self.cpu_demand = quantity::millis(text).unwrap_or(self.cpu_demand),
             "cpu-granted" => self.cpu_granted = quantity::millis(text),
+            "startup-memory" => self.startup_memory = quantity::units(text),
+            "startup-cpu" => self.startup_cpu = quantity::millis(text),
+            "image-pull-fails" => self.image_pull_fails = yes,
             "metrics-lag" => set(&mut self.metrics_lag),
             "unscraped" => self.unscraped = yes,
             "stubborn" => self.stubborn = yes,
