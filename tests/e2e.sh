@@ -98,7 +98,7 @@ analysis='(test(/^e2e::analysis::/) or test(/^contract::on_a_real_cluster::prome
 controllers='test(/^e2e::evict::controllers::/)'
 # What a version can change: how the API server and the kubelet take a resize, and what a controller makes of a template.
 # The rest is the product's own, and the newest version is enough.
-versions='test(/^contract::/) or test(/^cluster_edge::/) or test(/^e2e::(adopt|delivered|kinds|restarts|whole_pod)::/)'
+versions='test(/^contract::/) or test(/^cluster_edge::/) or test(/^e2e::(adopt|delivered|kinds|restarts|startup|whole_pod)::/)'
 # Tests that there are for an older version only.
 only='test(/^e2e::(argo|evict|job)::/) or test(/_v1_37$/) or test(/_where_there_are_no_such_policies::/)'
 older="$real and ($versions or $only) - $alone - $analysis"

@@ -63,6 +63,7 @@ mod shared_nodes;
 mod shared_pods;
 mod shared_workloads;
 pub mod started;
+pub mod startup;
 pub mod target;
 pub mod translate;
 pub mod trust;
@@ -81,7 +82,7 @@ pub const FIELD_MANAGER: &str = "kubectl-kapr";
 pub const WORKLOAD_MANAGER: &str = "kapr";
 
 /// What the engine needs of a cluster. A refusal is an answer; an error means that nobody knows.
-pub trait Cluster: policies::Policies + adoptions::Adoptions {
+pub trait Cluster: policies::Policies + adoptions::Adoptions + startup::StartupPods {
     /// The workload as it is; `None` when there is none of that name.
     fn workload(
         &self,

@@ -27,6 +27,8 @@ pub enum Purpose {
     Persist,
     /// `adopt` and `rollout --persist=adopt`.
     Adopt,
+    /// `--verify-startup`. Its `replace` mode also needs [`Self::Evict`].
+    VerifyStartup,
 }
 
 /// One verb on one resource, in RBAC's words.
@@ -242,6 +244,13 @@ const ADOPT: &[Need] = &[
     need(("", "pods", ""), &["patch"], "keep the pods of a StatefulSet or DaemonSet while its template changes"),
 ];
 
+const VERIFY_STARTUP: &[Need] = &[
+    need(("", "pods", ""), &["create"], "start a trial pod"),
+    need(("", "pods", ""), &["delete"], "delete the trial pod, or a replacement that does not start"),
+    need(("", "services", ""), LIST, "check that no Service would send traffic to a trial pod"),
+    need(("", "persistentvolumeclaims", ""), &["get"], "check that a trial pod mounts no exclusive volume"),
+];
+
 /// The rights of a purpose, one per verb, in the order in which a run uses them.
 pub fn rights_for(purpose: Purpose) -> Vec<Right> {
     let needs = match purpose {
@@ -250,6 +259,7 @@ pub fn rights_for(purpose: Purpose) -> Vec<Right> {
         Purpose::Evict => EVICT,
         Purpose::Persist => PERSIST,
         Purpose::Adopt => ADOPT,
+        Purpose::VerifyStartup => VERIFY_STARTUP,
     };
     needs
         .iter()
@@ -348,7 +358,8 @@ pub fn reference_yaml() -> String {
          # reached by its address needs none of it.\n\
          # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the\n\
          # cluster at admission. Bind them only to those who may.\n\
-         # kapr-adopt can change every workload of its namespace, as the role edit can.\n",
+         # kapr-adopt can change every workload of its namespace, as the role edit can.\n\
+         # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n",
     );
     let roles = [
         ("kapr-rollout", inside),
@@ -357,6 +368,7 @@ pub fn reference_yaml() -> String {
         ("kapr-evict", rights_for(Purpose::Evict)),
         ("kapr-persist", rights_for(Purpose::Persist)),
         ("kapr-adopt", rights_for(Purpose::Adopt)),
+        ("kapr-verify-startup", rights_for(Purpose::VerifyStartup)),
     ];
     let documents: Vec<String> = roles.iter().map(|(name, rights)| role("ClusterRole", name, None, rights)).collect();
     text.push_str(&documents.join("---\n"));

@@ -2,7 +2,8 @@
 
 use super::*;
 
-const ALL: [Purpose; 5] = [Purpose::Rollout, Purpose::Analyze, Purpose::Evict, Purpose::Persist, Purpose::Adopt];
+const ALL: [Purpose; 6] =
+    [Purpose::Rollout, Purpose::Analyze, Purpose::Evict, Purpose::Persist, Purpose::Adopt, Purpose::VerifyStartup];
 
 fn right(text: &str) -> Right {
     let purposes = ALL;

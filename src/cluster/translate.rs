@@ -121,10 +121,11 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
             .any(|policy| &*policy.resource_name == resource && &*policy.restart_policy == "RestartContainer")
     };
     let end = |state: &State| {
-        state
-            .terminated
-            .as_ref()
-            .map(|end| ContainerEnd { reason: end.reason.clone().unwrap_or_default(), exit_code: end.exit_code })
+        state.terminated.as_ref().map(|end| ContainerEnd {
+            reason: end.reason.clone().unwrap_or_default(),
+            exit_code: end.exit_code,
+            finished_at: end.finished_at,
+        })
     };
     ContainerView {
         role,

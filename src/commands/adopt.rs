@@ -11,15 +11,19 @@ use super::bring::Bringer;
 use super::conduct::{Stage, Task, conduct_on, exit_of};
 use super::confirm::confirm;
 use super::formats;
+use super::policy_flags::startup_mode;
 use super::screen::Screen;
 use super::session::{Session, print, warn};
 use super::workload_arg::{full_name, parse_all};
 use crate::clock::Clock as _;
 use crate::core::adopt::fit::{self, Proven};
+use crate::core::adopt::request::AdoptRequest;
 use crate::core::consent::Agreed;
 use crate::core::exit::Exit;
-use crate::core::journal::{Entry, Record, Run};
+use crate::core::journal::{Record, Run};
 use crate::core::lock::readable;
+use crate::core::startup::StartupMode;
+use crate::core::startup::preflight::description;
 use crate::core::status::{Operator, command};
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::engine::{Door, at_work};
@@ -48,6 +52,15 @@ pub struct AdoptArgs {
     /// How long to hold them at most
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::core::policy::parse_timeout)]
     pub hold_timeout: Duration,
+    /// Check that a new pod can start with the values
+    ///
+    /// If it cannot, the run is rolled back. The pod must become ready within the run's --resize-timeout and stay ready for its
+    /// --min-ready. Without MODE: pod.
+    #[arg(long, num_args = 0..=1, default_missing_value = "pod", require_equals = true, value_name = "MODE", value_parser = startup_mode())]
+    pub verify_startup: Option<StartupMode>,
+    /// Keep the values even if pods have been OOM-killed or are crash-looping at them
+    #[arg(long)]
+    pub allow_unhealthy: bool,
     /// Do not ask
     #[arg(short, long)]
     pub yes: bool,
@@ -69,19 +82,25 @@ pub async fn run(args: &AdoptArgs, session: &Session) -> CommandResult {
     }
     let is_brought = args.hold || !args.command.is_empty();
     let timeout = args.hold_timeout;
-    let until = |now: Timestamp| {
+    let request = |now: Timestamp| {
         let until = now.checked_add(SignedDuration::try_from(timeout).unwrap_or(SignedDuration::MAX));
-        is_brought.then(|| until.unwrap_or(Timestamp::MAX))
+        AdoptRequest {
+            until: is_brought.then(|| until.unwrap_or(Timestamp::MAX)),
+            verify_startup: args.verify_startup,
+            allow_unhealthy: args.allow_unhealthy,
+        }
     };
     let (mut ready, mut settled) = (Vec::new(), Vec::new());
     for reference in named(args, session).await? {
-        let asked = session.before().ask_to_adopt(&reference, until(session.clock.now())).await;
+        let asked = session.before().ask_to_adopt(&reference, request(session.clock.now())).await;
         if asked.is_err() {
             expect_nobody(session, &reference).await?;
         }
-        let (workload, proven) = asked?;
+        let (workload, proven, warnings) = asked?;
+        warn(&warnings.iter().map(|warning| format!("{reference}: {warning}")).collect::<Vec<_>>());
         warn(&fit::doubts(&workload, &session.cluster.workload_manager));
-        if workload.new_pods_have(&proven.target) && (proven.is_persisted || proven.start.is_some()) {
+        let is_adopted = workload.new_pods_have(&proven.target) && (proven.is_persisted || proven.start.is_some());
+        if is_adopted && args.verify_startup.is_none() {
             let free = if is_brought { ", and nobody holds it" } else { "" };
             print(&format!("{} unchanged: the template has the values of its pods{free}\n", full_name(&reference)))?;
             settled.push((reference, proven.target));
@@ -98,10 +117,10 @@ pub async fn run(args: &AdoptArgs, session: &Session) -> CommandResult {
     if !goes_on {
         return Ok(Exit::Done);
     }
-    let until = until(session.clock.now());
+    let request = request(session.clock.now());
     let doors = ready.iter().map(|_| Door::default()).collect::<Vec<_>>();
     let bringer = Bringer::new(&args.command);
-    let work = ready.into_iter().zip(&doors).map(|(one, door)| adopt(session, one, door, until, bringer.stopped()));
+    let work = ready.into_iter().zip(&doors).map(|(one, door)| adopt(session, one, door, request, bringer.stopped()));
     let (ends, brought) = bringer.beside(join_all(work), &doors).await;
     // Said first: whoever reads of a workload that failed has to know whether the command was run.
     let brought = bringer.result(brought, session, &settled).await;
@@ -154,8 +173,9 @@ fn question(args: &AdoptArgs, session: &Session, ready: &[Ready], timeout: Durat
     } else {
         String::new()
     };
+    let startup = args.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
     format!(
-        "Put proven values into the templates in namespace {namespace} of context {context}, without replacing a pod. {all}.{how}"
+        "Put proven values into the templates in namespace {namespace} of context {context}, without replacing a pod. {all}.{how}{startup}"
     )
 }
 
@@ -163,7 +183,7 @@ async fn adopt(
     session: &Session,
     one: Ready,
     door: &Door,
-    until: Option<Timestamp>,
+    request: AdoptRequest,
     stop: watch::Receiver<Option<i32>>,
 ) -> CommandResult {
     let (reference, number) = (one.workload.reference.clone(), one.proven.run);
@@ -173,13 +193,14 @@ async fn adopt(
             Screen::new(Box::new(Adopted::new(full_name(&reference), session.streams())), session.clock)
         }
     };
+    let is_in_template = one.workload.new_pods_have(&one.proven.target);
     let decide = move |record: &Record| {
         let proven = fit::proven(record, &reference)?;
         if proven.run != number {
             let sentence = format!("run {} of {reference} was begun since the question", proven.run);
             return Err(CommandError::refused(sentence));
         }
-        Ok(proven.start.map(Entry::RunStarted).into_iter().chain([Entry::Adopt { until }]).collect())
+        Ok(request.entries(record, proven, is_in_template))
     };
     let task = Task {
         revision: one.proven.revision.clone(),

@@ -45,6 +45,7 @@ fn purposes() -> impl TypedValueParser<Value = Purpose> {
         (PossibleValue::new("evict"), Purpose::Evict),
         (PossibleValue::new("persist"), Purpose::Persist),
         (PossibleValue::new("adopt"), Purpose::Adopt),
+        (PossibleValue::new("verify-startup"), Purpose::VerifyStartup),
     ])
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn rights_group(
     persistence: bool,
     grant_for: Purpose,
 ) -> (Group, Vec<Right>) {
-    let mut purposes = vec![Purpose::Rollout, Purpose::Adopt, Purpose::Evict];
+    let mut purposes = vec![Purpose::Rollout, Purpose::Adopt, Purpose::Evict, Purpose::VerifyStartup];
     if persistence {
         purposes.push(Purpose::Persist);
     }
@@ -75,6 +75,7 @@ fn purpose_name(purpose: Purpose) -> &'static str {
         Purpose::Evict => "evict",
         Purpose::Persist => "persist",
         Purpose::Adopt => "adopt",
+        Purpose::VerifyStartup => "verify-startup",
     }
 }
 

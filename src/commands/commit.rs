@@ -10,11 +10,12 @@ use super::confirm::confirm;
 use super::export::values_paths;
 use super::formats;
 use super::history::kept;
-use super::proven::{leave_injected_out, proven};
+use super::proven::{leave_injected_out, proven, recheck_pods};
 use super::session::{Session, tell, warn};
 use super::signals::Signals;
 use super::status::{listed, none_recorded};
 use super::workload_arg::parse_all;
+use crate::core::evidence::recheck;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
 use crate::core::workload::WorkloadRef;
@@ -31,6 +32,7 @@ use crate::repository::{Choice, Repository};
 /// and changes nothing but these values. Other changes in the work tree stay out of the commits. It never pushes.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::examples::COMMIT)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct CommitArgs {
     /// The workloads, as TYPE/NAME… or TYPE NAME…; without them, all of the namespace that have a validated run
     #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
@@ -53,6 +55,9 @@ pub struct CommitArgs {
     /// Only show the changes, as a diff
     #[arg(long)]
     pub dry_run: bool,
+    /// Commit the values even if pods have been OOM-killed or are crash-looping at them
+    #[arg(long)]
+    pub allow_unhealthy: bool,
     /// Do not ask
     #[arg(short, long)]
     pub yes: bool,
@@ -69,12 +74,15 @@ pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let choice = choice(args, &git)?;
     let found = Repository::new(git.files().await?, &choice, |file| git.read(file))?;
     let mut repository = found.clone();
-    let mut items = chosen(args, session).await?;
+    let (mut items, some_refused) = chosen(args, session).await?;
+    if items.is_empty() && some_refused {
+        return Err(CommandError::refused("nothing was committed: every workload was left out"));
+    }
     if items.is_empty() {
         tell(&format!("nothing to commit: {}, or none was validated\n", none_recorded(session, args.all_namespaces)));
     }
     let left_out = plan(args, &git, &choice, &mut repository, &mut items).await?;
-    let exit = if left_out { Exit::DoneExcept } else { Exit::Done };
+    let exit = if left_out || some_refused { Exit::DoneExcept } else { Exit::Done };
     if args.dry_run {
         commit_result::print(session, &git, &items, || commit_result::diff(&git, &repository, &items))?;
         return Ok(exit);
@@ -124,33 +132,44 @@ fn slashes(path: &Path) -> String {
     path.iter().map(|key| key.to_string_lossy()).collect::<Vec<_>>().join("/")
 }
 
-/// The workloads that are meant, with what was proven of them.
-async fn chosen(args: &CommitArgs, session: &Session) -> CommandResult<Vec<Item>> {
-    let mut items = Vec::new();
+/// The selected workloads with their validated values, and whether any had to be left out.
+async fn chosen(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Item>, bool)> {
+    let (mut items, mut some_refused) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
         let record = kept(session, &workload).await?.record;
-        items.push(item(session, &workload, &record).await?);
+        items.push(item(args, session, &workload, &record).await?);
     }
     if !args.workloads.is_empty() {
-        return Ok(items);
+        return Ok((items, some_refused));
     }
     for one in listed(session, args.all_namespaces).await? {
         let made = match &one.record {
-            Ok(record) if record.validated().is_some() => item(session, &one.workload, record).await,
+            Ok(record) if record.validated().is_some() => item(args, session, &one.workload, record).await,
             Ok(_) => continue,
             Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
         };
+        some_refused |= made.is_err();
         match made {
             Ok(item) => items.push(item),
             Err(error) => warn(&[format!("{} is left out: {:#}", named(&one.workload), error.error)]),
         }
     }
-    Ok(items)
+    Ok((items, some_refused))
 }
 
-async fn item(session: &Session, workload: &WorkloadRef, record: &Record) -> CommandResult<Item> {
+async fn item(args: &CommitArgs, session: &Session, workload: &WorkloadRef, record: &Record) -> CommandResult<Item> {
     let (mut recommendation, run) = proven(workload, record)?;
-    let proof = Proof::new(workload, &run, record);
+    let unhealthy = match recheck_pods(session, workload, record).await {
+        Err(_) if args.allow_unhealthy => Vec::new(),
+        pods => pods.map_err(|error| error.hint("--allow-unhealthy commits without the health recheck"))?,
+    };
+    if let Some(refusal) = recheck::refusal(workload, record, &unhealthy) {
+        if !args.allow_unhealthy {
+            return Err(refusal.into());
+        }
+        warn(&[refusal.sentence]);
+    }
+    let proof = Proof::new(workload, &run, record, &unhealthy);
     let found = leave_injected_out(session, &mut recommendation).await?;
     let delivery = found.as_ref().and_then(|found| found.delivery);
     let is_adopted = found.is_some_and(|found| found.new_pods_have(recommendation.containers()));

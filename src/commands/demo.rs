@@ -20,6 +20,7 @@ use super::wanted_args::{SourceArgs, WantedArgs};
 use super::workload_arg::OptionalWorkloadArg;
 use crate::cluster::FIELD_MANAGER;
 use crate::core::exit::Exit;
+use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
 use crate::sandbox::{Behaviour, Sandbox, SandboxConfig, Served};
 
@@ -56,6 +57,7 @@ pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
         script.values,
         match args.scenario {
             Scenario::Persist => " \\\n        --persist=AdmissionOnNextPodTemplateChange",
+            Scenario::Startup => " --verify-startup",
             Scenario::Adopt => " \\\n        --persist=adopt",
             scenario if scenario.analyses() => {
                 " \\\n        --analyze cpu-throttling --prometheus-url https://prometheus.example.com"
@@ -108,6 +110,7 @@ fn rollout_args(script: &Script, scenario: Scenario, stage: &Stage) -> RolloutAr
         pause: Some(PAUSE),
         min_ready: Some(MIN_READY),
         persist: scenario.persist(),
+        verify_startup: (scenario == Scenario::Startup).then_some(StartupMode::Pod),
         analysis: if scenario.analyses() { analysis(stage) } else { AnalysisFlags::default() },
         ..PolicyFlags::default()
     };

@@ -17,6 +17,8 @@ pub enum Scenario {
     Deferred,
     /// A pod crashes after its resize: rolled back and denied
     Crash,
+    /// A lower memory limit suits the running pods but breaks startup: a trial pod catches it
+    Startup,
     /// A lower CPU limit throttles the pods: the analysis sees it twice, the run is rolled back and denied
     Throttled,
     /// Prometheus stops scraping during the run: nothing can be told, so the run is held
@@ -109,6 +111,16 @@ impl Scenario {
                 expected: Exit::RolledBack,
                 epilogue: "Only the pods of the first step were touched, and each was seen back at its old \
                            values.",
+                ..usual
+            },
+            Self::Startup => Script {
+                intro: "The 11 pods use little memory, so a limit of 140Mi looks safe. But the application \
+                        needs 160Mi while it starts, which an in-place resize never tests.",
+                values: "app=limits.memory=140Mi",
+                annotations: "{sandbox.kapr.dev/startup-memory: 160Mi}",
+                expected: Exit::RolledBack,
+                epilogue: "The trial pod was OOM-killed with the new limit and started with the old one. No live \
+                           pod was changed, and the revision is denied.",
                 ..usual
             },
             Self::Throttled | Self::NoData => self.analysed(usual),

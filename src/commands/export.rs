@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use super::flags::{KubeFlags, OutputFlags};
 use super::here;
 use super::history::kept;
-use super::proven::{leave_injected_out, proven};
+use super::proven::{leave_injected_out, proven, warn_if_unhealthy};
 use super::session::{Session, print, tell};
 use super::wanted_args::SourceArgs;
 use super::workload_arg::parse;
@@ -125,6 +125,7 @@ async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<Chosen
     let workload = parse(&args.source.workload, &session.connection.namespace)?;
     let record = kept(session, &workload).await?.record;
     let (recommendation, run) = proven(&workload, &record)?;
+    warn_if_unhealthy(session, &workload, &record).await;
     let when = run.at.strftime("%Y-%m-%d %H:%M:%SZ");
     let (number, revision) = (run.started.run, &run.started.revision);
     let about = vec![format!("{workload}: revision {revision}, validated by run {number} of {} at {when}", run.by)];

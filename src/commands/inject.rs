@@ -9,7 +9,7 @@ use clap::Args;
 use super::export::complaint;
 use super::flags::{KubeFlags, OutputFlags};
 use super::here;
-use super::proven::proven;
+use super::proven::{proven, warn_if_unhealthy};
 use super::session::{Session, print, tell};
 use super::wanted_args::SourceArgs;
 use crate::core::advice::Advice;
@@ -131,6 +131,7 @@ async fn proven_for(texts: impl Iterator<Item = &str>, session: &Session) -> Com
                 continue;
             }
             let (recommendation, run) = proven(&subject.workload, &record)?;
+            warn_if_unhealthy(session, &subject.workload, &record).await;
             let source = format!("run {} of {}", run.started.run, subject.workload);
             wanted.push(Wanted {
                 recommendation,

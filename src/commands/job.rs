@@ -16,6 +16,7 @@ use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};
 use crate::core::persist::Persist;
 use crate::core::recommendation::is_name;
+use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
@@ -108,7 +109,9 @@ fn grants(all: &[Decided], account: &str) -> String {
     let purposes_of = |decided: &Decided| {
         let policy = &decided.policy;
         let mut purposes = vec![Purpose::Rollout];
-        purposes.extend(policy.evicts().then_some(Purpose::Evict));
+        let evicts = policy.evicts() || policy.verify_startup == Some(StartupMode::Replace);
+        purposes.extend(evicts.then_some(Purpose::Evict));
+        purposes.extend(policy.verify_startup.map(|_| Purpose::VerifyStartup));
         purposes.extend(match policy.persist {
             Persist::None => None,
             Persist::Adopt => Some(Purpose::Adopt),

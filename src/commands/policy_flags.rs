@@ -10,6 +10,7 @@ use super::flags::{OWN, choice};
 use crate::core::persist::Persist;
 use crate::core::policy::{OnDeferred, OnInfeasible, PolicyPatch, parse_duration, parse_timeout};
 use crate::core::share::Steps;
+use crate::core::startup::StartupMode;
 
 // Each flag is a field of `spec.policy` in the recommendation file.
 #[derive(Args, Clone, Debug, Default)]
@@ -63,6 +64,15 @@ pub struct PolicyFlags {
     /// With --persist: warn whoever changes the workload with kubectl
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub persist_warn: Option<bool>,
+    /// Check that a new pod can start with the values
+    ///
+    /// An in-place resize only tests a process that is already running. The pod must become ready within --resize-timeout and stay
+    /// ready for --min-ready. Without MODE: pod.
+    #[arg(long, num_args = 0..=1, default_missing_value = "pod", require_equals = true, value_name = "MODE", value_parser = startup_mode())]
+    pub verify_startup: Option<StartupMode>,
+    /// With --persist: keep the values even if pods have been OOM-killed or are crash-looping at them
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
+    pub allow_unhealthy: Option<bool>,
     #[command(flatten)]
     pub analysis: AnalysisFlags,
 }
@@ -94,6 +104,13 @@ pub fn persist() -> impl TypedValueParser<Value = Persist> {
     ])
 }
 
+pub fn startup_mode() -> impl TypedValueParser<Value = StartupMode> {
+    choice([
+        (PossibleValue::new("pod").help("First start a trial pod that receives no Service traffic"), StartupMode::Pod),
+        (PossibleValue::new("replace").help("Evict one pod after the template is adopted"), StartupMode::Replace),
+    ])
+}
+
 fn at_least_one(text: &str) -> Result<usize, String> {
     match text.parse::<usize>() {
         Ok(n) if n >= 1 => Ok(n),
@@ -119,6 +136,8 @@ impl PolicyFlags {
             require_history: self.require_history,
             persist: self.persist,
             persist_warn: self.persist_warn,
+            verify_startup: self.verify_startup,
+            allow_unhealthy: self.allow_unhealthy,
             analysis: self.analysis.patch(),
         }
     }

@@ -1,7 +1,9 @@
 //! What the last validated run of a workload proved, for the commands that write it down.
 
-use super::session::{Session, tell};
+use super::session::{Session, tell, warn};
 use super::wanted_args::injected;
+use crate::clock::Clock as _;
+use crate::core::evidence::recheck::{self, UnhealthyPod};
 use crate::core::exit::Exit;
 use crate::core::journal::{Record, Validated};
 use crate::core::persist::with_earlier;
@@ -16,6 +18,13 @@ pub fn proven<'a>(workload: &WorkloadRef, record: &'a Record) -> CommandResult<(
         return Err(CommandError::refused(format!("no run of {workload} that is kept was validated"))
             .hint(command("history", workload)));
     };
+    if let Some(denial) = record.denial(&run.started.revision) {
+        return Err(CommandError::refused(format!(
+            "run {} of {workload} was validated, but run {} denied its values: {}",
+            run.started.run, denial.run, denial.cause
+        ))
+        .hint(command("denied", workload)));
+    }
     let values = with_earlier(&run.started.target, &run.before, &record.left_on_pods());
     let made = Recommendation::new(workload.clone(), values);
     Ok((made.map_err(|error| CommandError::new(Exit::Unexpected, error))?, run))
@@ -44,4 +53,24 @@ pub async fn leave_injected_out(session: &Session, one: &mut Recommendation) -> 
     tell(&format!("left out: {sentence}; set its resources there\n"));
     *one = Recommendation::new(workload.clone(), wanted).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     Ok(Some(found))
+}
+
+/// Reads the pods again and returns those that have crashed at the validated values.
+pub async fn recheck_pods(
+    session: &Session,
+    workload: &WorkloadRef,
+    record: &Record,
+) -> CommandResult<Vec<UnhealthyPod>> {
+    let Some(workload) = session.find(workload).await? else { return Ok(Vec::new()) };
+    let pods = session.cluster.glance_at_pods(&workload).await?;
+    Ok(recheck::since_validation(record, pods.iter().filter(|pod| workload.owns(pod)), session.clock.now()))
+}
+
+/// The health recheck for commands that only print the values.
+pub async fn warn_if_unhealthy(session: &Session, workload: &WorkloadRef, record: &Record) {
+    let warning = match recheck_pods(session, workload, record).await {
+        Ok(pods) => recheck::describe(&pods),
+        Err(error) => Some(format!("pod health was not rechecked: {:#}", error.error)),
+    };
+    warn(warning.map(|warning| format!("{workload}: {warning}")).as_slice());
 }

@@ -20,6 +20,7 @@ use crate::core::before::{Decided, Facts, first_entries};
 use crate::core::consent::{Agreed, Consent};
 use crate::core::exit::Exit;
 use crate::core::persist::Persist;
+use crate::core::startup::preflight::description;
 use crate::engine::before::Depth;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
@@ -195,6 +196,8 @@ fn sentence(session: &Session, decided: &Decided, facts: &Facts) -> String {
             " Then an admission policy of the cluster keeps them."
         }
     };
+    let startup =
+        decided.policy.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
     let least = plan.least_time(&decided.policy);
     let time = if least.is_zero() {
         String::new()
@@ -205,7 +208,7 @@ fn sentence(session: &Session, decided: &Decided, facts: &Facts) -> String {
     let doubts = doubts.iter().map(|doubt| format!(" Note: {doubt}{}", if doubt.ends_with('?') { "" } else { "." }));
     let doubts = doubts.collect::<String>();
     format!(
-        "{question} {workload} in namespace {} of context {context}: {} on {} of {} pods (after each step: {steps}).{kept}{time}{doubts}",
+        "{question} {workload} in namespace {} of context {context}: {} on {} of {} pods (after each step: {steps}).{kept}{startup}{time}{doubts}",
         workload.namespace,
         changes.join("; "),
         plan.to_change(),

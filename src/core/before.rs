@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use super::evidence::preflight::{Safety, needs_startup_check};
+
 use super::admission::{Admission, admit};
 use super::analysis::gate::Server;
 use super::analysis::policy::AnalysisPolicy;
@@ -55,6 +57,7 @@ pub struct Facts {
     pub past: Vec<Found>,
     /// Asked for `--persist`.
     pub next_pods: Option<NextPods>,
+    pub safety: Safety,
     /// What the analysis has to know of its server.
     pub metrics: Result<Option<Server>, Objection>,
     /// What a person should know and what stops nothing.
@@ -136,7 +139,11 @@ impl Facts {
         };
         match self.admission(decided) {
             Admission::Continue(_) | Admission::Supersede(_) => true,
-            Admission::Fresh | Admission::Denied(_) => self.plan.to_change() + self.plan.waiting() > 0 || !is_kept,
+            Admission::Fresh | Admission::Denied(_) => {
+                self.plan.to_change() + self.plan.waiting() > 0
+                    || !is_kept
+                    || needs_startup_check(&self.record, decided)
+            }
         }
     }
 
@@ -151,6 +158,7 @@ impl Facts {
                 all.push(denied(denial, reference, &decided.revision(), decided.recommendation.containers()));
             }
             Admission::Fresh | Admission::Supersede(_) => {
+                all.extend(self.safety.objections(&self.record, decided));
                 all.extend(of_plan(&self.plan, decided));
             }
         }
@@ -247,7 +255,12 @@ impl Facts {
         let scaler = self.nodes.iter().find_map(|node| node.scaler).or(self.node_scaler).filter(|_| begins);
         let moves = scaler.and_then(|scaler| scaler.told(&self.workload, target, decided.policy.persist));
         let others = preemption.into_iter().chain(owner).chain(runtimes);
-        others.chain(full).chain(kept.into_iter().flatten()).chain(moves).collect()
+        others
+            .chain(self.safety.notes(decided).filter(|_| begins))
+            .chain(full)
+            .chain(kept.into_iter().flatten())
+            .chain(moves)
+            .collect()
     }
 
     /// Where a rollback may find its room taken.

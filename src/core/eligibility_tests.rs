@@ -139,8 +139,8 @@ fn phases(#[case] phase: PodPhase, #[case] want: &str) {
 #[rstest]
 #[case(ContainerState::Waiting { reason: "CrashLoopBackOff".into() }, "CrashLoopBackOff")]
 #[case(ContainerState::Waiting { reason: "".into() }, "waiting")]
-#[case(ContainerState::Terminated(ContainerEnd { reason: "OOMKilled".into(), exit_code: 137 }), "terminated: OOMKilled")]
-#[case(ContainerState::Terminated(ContainerEnd { reason: "".into(), exit_code: 0 }), "terminated")]
+#[case(ContainerState::Terminated(ContainerEnd { reason: "OOMKilled".into(), exit_code: 137, finished_at: None }), "terminated: OOMKilled")]
+#[case(ContainerState::Terminated(ContainerEnd { reason: "".into(), exit_code: 0, finished_at: None }), "terminated")]
 #[case(ContainerState::Unknown, "no status yet")]
 fn states(#[case] state: ContainerState, #[case] want: &str) {
     let got = with_pod(|pod| pod.containers.get_mut("app").unwrap().state = state);

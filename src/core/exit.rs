@@ -57,7 +57,9 @@ impl Exit {
             Self::DoneExcept => "done, except for the named pods, or for persistence that was asked for",
             Self::Paused => "paused on purpose; the run can be resumed",
             Self::ChangesPending => "plan --exit-code: there are changes to make",
-            Self::Inconclusive => "the analysis was inconclusive and the run is held",
+            Self::Inconclusive => {
+                "inconclusive: the analysis (the run is held), or the startup check (its changes are undone)"
+            }
             Self::Interrupted => "stopped by SIGINT; the run can be resumed",
             Self::Terminated => "stopped by SIGTERM or SIGHUP; the run can be resumed",
         }

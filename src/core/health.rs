@@ -89,7 +89,7 @@ mod tests {
     }
 
     fn end(reason: &str, exit_code: i32) -> ContainerEnd {
-        ContainerEnd { reason: reason.into(), exit_code }
+        ContainerEnd { reason: reason.into(), exit_code, finished_at: None }
     }
 
     fn counts(n: u32) -> Restarts {

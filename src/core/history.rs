@@ -41,9 +41,7 @@ impl Chapter {
 
     /// Whether every step had passed when the run was undone.
     pub fn was_proven(&self) -> bool {
-        let last = self.summary.started.policy.steps.shares().len();
-        let has_passed = self.summary.steps.iter().any(|step| step.step + 1 == last && step.passed.is_some());
-        self.cause().is_some() && has_passed
+        self.cause().is_some() && self.summary.validated_at().is_some()
     }
 
     /// Why a run that is over was undone.

@@ -22,6 +22,7 @@ pub mod consent;
 pub mod containers;
 pub mod eligibility;
 pub mod eviction;
+pub mod evidence;
 pub mod exit;
 pub mod fleet;
 pub mod follow;
@@ -58,6 +59,7 @@ pub mod runtime;
 pub mod scaler;
 pub mod selection;
 pub mod share;
+pub mod startup;
 pub mod status;
 pub mod successors;
 #[cfg(test)]

@@ -175,6 +175,13 @@ pub enum ContainerState {
 pub struct ContainerEnd {
     pub reason: Box<str>,
     pub exit_code: i32,
+    pub finished_at: Option<Timestamp>,
+}
+
+impl ContainerEnd {
+    pub fn is_oom_kill(&self) -> bool {
+        &*self.reason == "OOMKilled"
+    }
 }
 
 impl PodView {
@@ -220,6 +227,11 @@ impl PodView {
 }
 
 impl ContainerView {
+    /// The current termination, or else the previous one.
+    pub const fn last_termination(&self) -> Option<&ContainerEnd> {
+        if let ContainerState::Terminated(end) = &self.state { Some(end) } else { self.last_end.as_ref() }
+    }
+
     /// Whether changing these keys restarts the container: one restart for the whole change (KEP-1287).
     pub fn restarts_for(&self, changes: &Resources) -> bool {
         changes

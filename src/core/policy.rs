@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::analysis::policy::{AnalysisPatch, AnalysisPolicy};
 use super::persist::Persist;
 use super::share::Steps;
+use super::startup::StartupMode;
 
 /// What to do with a pod whose resize stays Deferred for longer than the timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -79,6 +80,12 @@ pub struct Policy {
     /// Say it to whoever changes the workload with kubectl.
     #[serde(default, skip_serializing_if = "is_false")]
     pub persist_warn: bool,
+    /// Check that a new pod can start with the values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify_startup: Option<StartupMode>,
+    /// Persist the values even if pods have crashed at them.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub allow_unhealthy: bool,
     /// What is judged after each pause; by default nothing is.
     #[serde(default, skip_serializing_if = "AnalysisPolicy::is_default")]
     pub analysis: AnalysisPolicy,
@@ -107,6 +114,8 @@ impl Default for Policy {
             require_history: None,
             persist: Persist::None,
             persist_warn: false,
+            verify_startup: None,
+            allow_unhealthy: false,
             analysis: AnalysisPolicy::default(),
         }
     }
@@ -162,6 +171,8 @@ pub struct PolicyPatch {
     pub require_history: Option<Duration>,
     pub persist: Option<Persist>,
     pub persist_warn: Option<bool>,
+    pub verify_startup: Option<StartupMode>,
+    pub allow_unhealthy: Option<bool>,
     pub analysis: Option<AnalysisPatch>,
 }
 
@@ -185,6 +196,8 @@ impl PolicyPatch {
             require_history: self.require_history.or(policy.require_history),
             persist: self.persist.unwrap_or(policy.persist),
             persist_warn: self.persist_warn.unwrap_or(policy.persist_warn),
+            verify_startup: self.verify_startup.or(policy.verify_startup),
+            allow_unhealthy: self.allow_unhealthy.unwrap_or(policy.allow_unhealthy),
             analysis: match &self.analysis {
                 Some(patch) => patch.over(analysis),
                 None => analysis,

@@ -8,6 +8,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::adopt::{Progress, fit};
+use super::evidence::Checks;
+use super::evidence::recheck::{self, UnhealthyPod};
 use super::journal::{Record, Run, Stage};
 use super::lock::LeaseView;
 use super::persist::Delivery;
@@ -43,6 +45,8 @@ pub struct Status {
     pub pods: Vec<PodStatus>,
     /// What pods born from the template get instead of the recommendation.
     pub born_with: ContainerResources,
+    /// Pods that have crashed at the last validated values, replacements included. Sorted by name.
+    pub unhealthy: Vec<UnhealthyPod>,
 }
 
 /// Who works on a workload, as its lease says.
@@ -123,6 +127,15 @@ impl Operator {
 }
 
 impl Status {
+    pub fn checks(&self, run: &Run) -> Checks {
+        Checks::of(&run.summary(run.started.run, run.last_entry_at)).rechecked(&self.unhealthy)
+    }
+
+    /// `OOMKilled` or `CrashLoopBackOff`.
+    pub fn crash_reason(&self, pod: &PodStatus) -> Option<&'static str> {
+        self.unhealthy.binary_search_by(|one| one.pod.cmp(&pod.name)).ok().map(|at| self.unhealthy[at].reason)
+    }
+
     /// The template had the values of the last run, and another manifest was applied since.
     pub fn is_overwritten(&self) -> bool {
         let persisted = |run: &Run| matches!(&run.stage, Stage::Ended { ending: Ending::Persisted, .. });
@@ -177,6 +190,7 @@ pub fn status(
         WorkloadSighting::Gone(_) => (None, true, None),
     };
     Status {
+        unhealthy: recheck::since_validation(&record, observation.pods.values(), observation.now),
         workload,
         gone,
         parent,

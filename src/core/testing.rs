@@ -156,6 +156,7 @@ pub fn facts(workload: WorkloadView, pods: &[PodView], decided: &Decided) -> Fac
         lacks: Vec::new(),
         past: Vec::new(),
         next_pods: None,
+        safety: super::evidence::preflight::Safety::default(),
         metrics: Ok(None),
         warnings: Vec::new(),
     }

@@ -136,6 +136,7 @@ impl Before<'_> {
         );
         let answers = answers?;
         let mut facts = Facts {
+            safety: self.safety(&workload, &record, &pods, decided).await?,
             workload,
             plan,
             record,
@@ -336,6 +337,7 @@ impl Before<'_> {
         let workload = &decided.recommendation.workload;
         let policy = &decided.policy;
         self.expect(&workload.namespace, &rights_to_run(), LackOf::Work).await?;
+        self.expect_startup_permissions(&workload.namespace, policy.verify_startup).await?;
         if policy.persist.is_none() {
             return Ok(());
         }

@@ -7,34 +7,51 @@ use crate::cluster::adoptions::Adoptions as _;
 use crate::cluster::rights::{Purpose, rights_for};
 use crate::cluster::{Cluster as _, ClusterError};
 use crate::core::adopt::fit::{self, Proven};
+use crate::core::adopt::request::AdoptRequest;
 use crate::core::before::LackOf;
+use crate::core::evidence::preflight::has_passed_startup;
+use crate::core::evidence::recheck;
 use crate::core::objection::Objection;
 use crate::core::plan::plan;
 use crate::core::policy::Policy;
 use crate::core::resources::ContainerResources;
+use crate::core::startup::preflight;
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
 impl Before<'_> {
-    /// The workload, and the values that its template may get.
+    /// The workload, the values that its template may get, and warnings for the prompt.
     pub async fn ask_to_adopt(
         &self,
         reference: &WorkloadRef,
-        until: Option<Timestamp>,
-    ) -> Result<(WorkloadView, Proven), NoFacts> {
+        request: AdoptRequest,
+    ) -> Result<(WorkloadView, Proven, Vec<String>), NoFacts> {
         self.expect_to_adopt(reference).await?;
+        self.expect_startup_permissions(&reference.namespace, request.verify_startup).await?;
         let workload = self.workload(reference).await?;
         let record = self.open(&workload).await?.record;
         let proven = fit::proven(&record, reference).map_err(NoFacts::Refused)?;
         let pods = self.cluster.pods(&workload).await?.pods;
         let owned = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
         let target = &proven.target;
+        let now = self.clock.now();
+        let unhealthy = recheck::unhealthy_pods(&record.summaries(now), target, owned.clone(), now);
+        if let Some(refusal) = recheck::refusal(reference, &record, &unhealthy).filter(|_| !request.allow_unhealthy) {
+            return Err(NoFacts::Refused(refusal));
+        }
+        // Unhealthy pods have the values, but would be reported as ineligible.
+        let owned = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
         let plan = plan(&workload, owned, target, &Policy::default(), self.version.minor);
         if let Some(objection) = fit::of_pods(&plan, reference, target) {
             return Err(NoFacts::Refused(objection));
         }
-        match self.unfit(reference, target, until).await? {
+        let warning = preflight::warning(request.verify_startup, &workload, target, &pods);
+        let warning =
+            warning.filter(|_| request.verify_startup.is_some() || !has_passed_startup(&record, &proven.revision));
+        let warnings = warning.into_iter().chain(recheck::describe(&unhealthy)).collect();
+        let refusal = self.unfit(reference, target, request.until).await?;
+        match refusal.or(self.startup_refusal(&workload, target, request.verify_startup).await?) {
             Some(objection) => Err(NoFacts::Refused(objection)),
-            None => Ok((workload, proven)),
+            None => Ok((workload, proven, warnings)),
         }
     }
 

@@ -39,6 +39,7 @@ use crate::core::rollout::observation::{Budget, Command, Measured, Observation, 
 use crate::core::rollout::outcome::{RunResult, Stop};
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::core::rollout::{Rollout, Step, step, stopped, tell_preempted};
+use crate::core::startup::trial;
 use crate::core::time::elapsed;
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::store::{Store, StoreError, Stored, Version};
@@ -87,6 +88,7 @@ enum Input {
     Measured(Vec<Measured>),
     /// What came of the order to keep the values.
     Kept(Kept),
+    Startup(trial::Response),
     /// Whether the API server answers; what it says does not matter.
     Pulse(Result<(), StoreError>),
     /// With the version that was current when it was asked for.
@@ -105,6 +107,7 @@ struct Loop<'a, C, S> {
     answers: Vec<(PodUid, ResizeAnswer)>,
     measured: Option<Vec<Measured>>,
     kept: Option<Kept>,
+    startup: Option<trial::Response>,
     command: Option<Command>,
     allowance: Allowance,
     /// `None`: the scheduler ends nobody for a resize here, or it was not asked yet.
@@ -174,9 +177,10 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
         let sees = state.silence().is_none();
         let changed = if sees { state.sighting.take_changed() } else { None };
         let (measured, kept) = if sees { (state.measured.take(), state.kept.take()) } else { (None, None) };
-        let changed = changed.as_ref();
+        let (changed, startup) = (changed.as_ref(), state.startup.take());
         let begun = Instant::now();
-        let outcome = step(rollout, &Observation { changed, measured, kept, ..state.observation(command, answers) });
+        let outcome =
+            step(rollout, &Observation { changed, measured, kept, startup, ..state.observation(command, answers) });
         state.rest.begin(Instant::now(), begun.elapsed());
         let Step { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
         rollout = next;
@@ -224,6 +228,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
             answers: Vec::new(),
             measured: None,
             kept: None,
+            startup: None,
             command: first,
             allowance: Allowance::new(),
             displaced: None,
@@ -346,6 +351,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
             answers,
             measured: None,
             kept: None,
+            startup: None,
             blind: self.silence().cloned(),
             budget: self.allowance.now(),
             displaced: self.displaced.as_ref().map(Displaced::pods).unwrap_or_default(),

@@ -20,6 +20,7 @@ pub mod respond;
 mod rest;
 mod seen_time;
 mod sighting;
+mod startup;
 mod traffic;
 mod watch;
 

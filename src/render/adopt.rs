@@ -6,7 +6,7 @@ use std::io;
 use jiff::Timestamp;
 
 use super::sink::Sink;
-use super::{Reporter, Streams, text, wording};
+use super::{Reporter, Streams, evidence, text, wording};
 use crate::core::rollout::event::{Event, Level};
 use crate::core::rollout::outcome::{Conclusion, Ending, RunResult};
 use crate::core::rollout::waiting::WaitReason;
@@ -35,6 +35,7 @@ impl Reporter for Adopted {
     fn event(&mut self, _: Timestamp, event: &Event) {
         match event {
             Event::Notice { level: Level::Warning, message } => self.say(&format!("Warning: {message}")),
+            Event::Notice { level: Level::Info, message } => self.say(message),
             Event::Waiting { on: Some(on) } if !self.told_held && matches!(on.reason, WaitReason::Delivery) => {
                 self.told_held = true;
                 let until = on.until.map_or(String::new(), |until| format!(" until {}", text::time(until)));
@@ -42,6 +43,13 @@ impl Reporter for Adopted {
             }
             Event::Result(result) => {
                 self.stdout.put(&format!("{} {}\n", self.workload, told(result)));
+                if let Some(cause) = wording::cause(result) {
+                    self.say(&cause);
+                }
+                self.say(&evidence::lines(result.checks).join(", "));
+                if let Some(warning) = evidence::startup_warning(result) {
+                    self.say(&format!("Warning: {warning}"));
+                }
                 // The values did not come from a manifest.
                 if let Some(commit) = result.next.iter().find(|command| command.starts_with("kubectl kapr commit ")) {
                     self.say(

@@ -2,8 +2,9 @@
 
 use jiff::Timestamp;
 
-use super::look_line;
-use super::text;
+use super::{evidence, look_line, text};
+use crate::core::evidence::Checks;
+use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::journal::{Record, StepRecord, Validated};
 use crate::core::workload::WorkloadRef;
 
@@ -20,22 +21,23 @@ pub struct Proof {
     pub at: Timestamp,
     /// A line for each step, and for what was measured in it.
     steps: Vec<String>,
+    checks: Checks,
 }
 
 impl Proof {
-    pub fn new(workload: &WorkloadRef, run: &Validated<'_>, record: &Record) -> Self {
+    pub fn new(workload: &WorkloadRef, run: &Validated<'_>, record: &Record, unhealthy: &[UnhealthyPod]) -> Self {
         let number = run.started.run;
-        let last = record.run.as_ref().filter(|run| run.started.run == number).map(|run| run.steps.as_slice());
-        let kept = || record.folded.runs.iter().find(|run| run.started.run == number).map(|run| run.steps.as_slice());
+        let summary = record.summaries(run.at).into_iter().find(|run| run.started.run == number);
         let shares = run.started.policy.steps.shares();
         let share = |step: &StepRecord| shares.get(step.step).map_or_else(String::new, |share| format!("{share}: "));
-        let steps = last.or_else(kept).unwrap_or_default();
+        let steps = summary.as_ref().map(|run| run.steps.as_slice()).unwrap_or_default();
         Self {
             workload: workload.clone(),
             run: number,
             revision: run.started.revision.to_string(),
             by: text::clean(run.by).into_owned(),
             at: run.at,
+            checks: summary.as_ref().map(Checks::of).unwrap_or_default().rechecked(unhealthy),
             steps: steps.iter().flat_map(|step| step_lines(&share(step), step)).collect(),
         }
     }
@@ -51,9 +53,10 @@ impl Proof {
     /// The whole message. `changes`: a line for each container; `context`: of the kubeconfig.
     pub fn message(&self, changes: &[String], context: Option<&str>) -> String {
         let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::clean(context)));
-        let proof = format!("Proven on the running pods by run {} ({}){cluster}:", self.run, self.revision);
+        let proof = format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);
         let end = format!("Validated at {} by {}.", text::time(self.at), self.by);
-        let lines = [changes, &[String::new(), proof], &self.steps, &[end]].concat();
+        let checks = evidence::lines(self.checks).map(|line| format!("- {line}"));
+        let lines = [changes, &[String::new(), proof], &self.steps, &["Checks:".to_owned()], &checks, &[end]].concat();
         let lines = lines.iter().map(|line| text::fold(line, COLUMNS)).collect::<Vec<_>>();
         format!("{}\n\n{}\n", self.subject(), lines.join("\n"))
     }

@@ -8,6 +8,7 @@ mod change;
 pub mod commit_message;
 pub mod document;
 pub mod evict;
+pub mod evidence;
 pub mod fleet;
 pub mod history_view;
 pub mod json;

@@ -15,6 +15,7 @@ use crate::core::plan::{Counts, Plan, PodPlan};
 use crate::core::resources::{ContainerResources, Key};
 use crate::core::room::Shortage;
 use crate::core::runtime;
+use crate::core::startup::preflight::description;
 
 /// Everything that is shown of a plan.
 pub struct PlanView<'a> {
@@ -81,6 +82,9 @@ fn head(view: &PlanView<'_>, page: &mut Page) {
     page.fields("change", &changes(view.decided.recommendation.containers(), &view.facts.plan));
     let steps = view.facts.plan.steps.iter().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
     page.field("steps", &steps.collect::<Vec<_>>().join(", "));
+    if let Some(mode) = view.decided.policy.verify_startup {
+        page.field("startup", description(mode));
+    }
     let least = view.facts.plan.least_time(&view.decided.policy);
     if view.facts.plan.to_change() > 0 && !least.is_zero() {
         page.field("time", &format!("at least {}", humantime::format_duration(least)));
@@ -287,7 +291,8 @@ fn notes(view: &PlanView<'_>, page: &mut Page) {
 
 /// What stands in the way beyond single pods, and what comes after.
 fn beyond(view: &PlanView<'_>, page: &mut Page) {
-    let neighbours = view.facts.of_neighbours(view.decided).into_iter();
+    let safety = view.facts.safety.objections(&view.facts.record, view.decided);
+    let neighbours = view.facts.of_neighbours(view.decided).into_iter().chain(safety);
     for (at, objection) in neighbours.chain(view.facts.of_cluster(view.decided)).enumerate() {
         page.field(if at == 0 { "stops" } else { "" }, &text::clean(&objection.sentence));
     }

@@ -20,6 +20,7 @@ pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
         "holder": holder_json(&status.operator),
         "run": status.record.run.as_ref().map(|run| run_json(status, run)),
         "persistence": persistence_json(status),
+        "unhealthy": status.unhealthy,
         "lastFinished": last_finished(status).map(|run| json!({
             "run": run.started.run,
             "revision": run.started.revision,
@@ -72,6 +73,7 @@ fn run_json(status: &Status, run: &Run) -> Value {
         "since": state_since(run, &status.operator),
         "step": step_of(run),
         "steps": run.steps,
+        "checks": status.checks(run),
         "waiting": seen.and_then(|seen| seen.waiting.as_ref()),
         "stopped": run.stopped,
         "ended": run.is_ended(),

@@ -8,8 +8,10 @@ use jiff::Timestamp;
 use super::look::{Class, Look, Tally};
 use super::page::Page;
 use super::table::{Column, Cut, Table};
-use super::{text, wording};
+use super::{evidence, text, wording};
+use crate::core::admission::can_roll_back;
 use crate::core::adopt::Progress;
+use crate::core::evidence::recheck;
 use crate::core::journal::{Persistence, Run, RunSummary, Stage};
 use crate::core::lock::readable;
 use crate::core::node_words::brief;
@@ -137,6 +139,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     };
     page.fields(label, &wording::changes(&started.target, &run.baseline_blocks(), "→"));
     page.field("state", &state(view, run));
+    page.fields("checks", &evidence::lines(status.checks(run)));
     if let Some(waiting) = status.survey.as_ref().and_then(|seen| seen.waiting.as_ref()) {
         if let (true, Some(countdown)) = (status.operator.may_be_at_work(), wording::countdown(waiting, view.now)) {
             page.field("waiting", &countdown);
@@ -172,6 +175,9 @@ pub(super) fn is_held(status: &Status, run: &Run) -> bool {
 pub(super) fn verbs(status: &Status, run: &Run) -> Vec<&'static str> {
     match (&status.gone, status.is_overwritten()) {
         (Some(_), _) => vec!["history"],
+        (None, _) if run.is_ended() && !status.unhealthy.is_empty() => {
+            can_roll_back(run).then_some("rollback").into_iter().chain(["history"]).collect()
+        }
         (None, true) => vec!["export", "history"],
         (None, false) if status.has_earlier_values() => {
             vec![verb_to_keep(&status.workload, status.delivery), "history"]
@@ -185,6 +191,9 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
     let since = text::age_at(state_since(run, &view.status.operator), view.now);
     let word = wording::short(state_word(run, &view.status.operator));
     let result = view.status.survey.as_ref().and_then(|seen| seen.result.as_ref());
+    if let Some(crashes) = recheck::describe(&view.status.unhealthy).filter(|_| run.is_ended()) {
+        return format!("{word}, {since} ago: {} {}", super::look::BAD, text::clean(&crashes));
+    }
     if view.status.is_overwritten() {
         return format!("{word} once: {} the template had the values, and has others by now", super::look::WARNING);
     }
@@ -312,6 +321,7 @@ fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
     let shares = run.map(|run| run.started.policy.steps.shares()).unwrap_or_default();
     let step = pod.in_run.as_ref().and_then(|event| shares.get(event.step)).map(ToString::to_string);
     let look = pod.in_run.as_ref().map(|event| Look::of(event.state, event.restoring).word.to_owned());
+    let look = view.status.crash_reason(pod).map(str::to_owned).or(look);
     let message = pod.in_run.as_ref().map(|event| event.message.clone());
     let cell = |of: fn(&Drift) -> Option<u64>, mark: bool| {
         let keys = view.status.values.iter().map(|(_, key)| *key);

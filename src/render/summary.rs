@@ -11,7 +11,7 @@ use super::Reporter;
 use super::look::{Class, Look, Tally};
 use super::paint::{Line, Paint};
 use super::sink::Sink;
-use super::{change, text, wording};
+use super::{change, evidence, text, wording};
 use crate::core::resources::common;
 use crate::core::rollout::cause::Cause;
 use crate::core::rollout::event::{Event, PodState, Started};
@@ -49,12 +49,19 @@ impl Summary {
     fn block(&self, at: Timestamp, result: &RunResult) -> String {
         let mut lines = vec![self.outcome_line(result)];
         let more = wording::cause(result).into_iter().chain(denied(result)).chain(new_pods(result));
+        let more = more.chain(evidence::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
         lines.extend(more.map(|sentence| Line::new().with(Paint::Plain, "  ").with(Paint::Plain, sentence)));
         lines.push(Line::new());
         if !matches!(result.conclusion, Conclusion::Stopped(Stop::LostLock { .. })) {
             lines.push(field("pods", pods(result)));
         }
-        lines.extend(evidence(result));
+        lines.extend(pod_lines(result));
+        lines.extend(
+            ["checks", "", "", ""]
+                .into_iter()
+                .zip(evidence::lines(result.checks))
+                .map(|(name, line)| field(name, line)),
+        );
         lines.extend(made_room(result).map(|words| field("made room", words)));
         let context = self.began.as_ref().and_then(|began| began.context.as_deref());
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
@@ -124,7 +131,7 @@ fn pods(result: &RunResult) -> String {
 }
 
 /// The pods with what they had and have, those first that are not as they should be, each with its whole reason.
-fn evidence(result: &RunResult) -> Vec<Line> {
+fn pod_lines(result: &RunResult) -> Vec<Line> {
     let class = |pod: &PodResult| Look::of(pod.state, false).class;
     let mut pods = result.pods.iter().filter(|pod| class(pod) != Class::Gone).collect::<Vec<_>>();
     pods.sort_by_key(|pod| class(pod));

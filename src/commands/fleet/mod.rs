@@ -23,6 +23,7 @@ use crate::core::before::Decided;
 use crate::core::exit::Exit;
 use crate::core::fleet::{Asks, Begun, MaxFailed, Member, Outcome, Parallel, Waves};
 use crate::error::{CommandError, CommandResult};
+use crate::render::evidence::fleet_warnings;
 use crate::render::fleet;
 use crate::render::text::plural;
 
@@ -245,6 +246,9 @@ fn question(all: &[One<'_>], words: &Words, begun: &Begun) -> String {
         fleet::more_or_less(asks),
         begun.parallel,
     );
+    for warning in fleet_warnings(ready.iter().map(|one| &one.member)) {
+        let _ = write!(text, " {warning}");
+    }
     if unchanged > 0 {
         let _ = write!(text, " {}: {unchanged}.", words.idle);
     }

@@ -119,6 +119,7 @@ async fn planned<'a>(
                 member.changes = plan_view::changes(decided.recommendation.containers(), &facts.plan);
                 member.asks = Asks::of(&facts.plan);
                 member.warning = facts.told_too_large(&decided);
+                member.startup_warning.clone_from(&facts.safety.startup_warning);
                 settled(&facts, &decided)
             }
             // One report is for several clusters, and not every workload is in each.

@@ -10,6 +10,7 @@ mod begin;
 pub mod fit;
 mod next;
 mod order;
+pub mod request;
 mod scene;
 
 pub use begin::{Begun, begin, undo};

@@ -31,13 +31,25 @@ pub struct Member {
     /// Why it would not go well, as far as that can be seen.
     #[serde(skip)]
     pub warning: Option<String>,
+    /// Untested startup, or the downtime of `--verify-startup=replace`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub startup_warning: Option<String>,
 }
 
 impl Member {
     /// Before anything is known of it.
     pub const fn new(workload: WorkloadRef, context: Option<String>) -> Self {
         let asks = Asks { millicores: 0, bytes: 0 };
-        Self { workload, context, pods: 0, changes: Vec::new(), asks, history: Vec::new(), warning: None }
+        Self {
+            workload,
+            context,
+            pods: 0,
+            changes: Vec::new(),
+            asks,
+            history: Vec::new(),
+            warning: None,
+            startup_warning: None,
+        }
     }
 
     pub fn risk(&self) -> Risk {

@@ -18,6 +18,7 @@ use crate::core::resources::ContainerResources;
 use crate::core::revision::Revision;
 use crate::core::rollout::cause::Cause;
 use crate::core::rollout::outcome::{Ending, Stop};
+use crate::core::startup::StartupCheck;
 
 /// One write to the record: what one process said at one moment.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -74,7 +75,16 @@ pub enum Entry {
     Adopt {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Timestamp>,
+        #[serde(default, skip_serializing_if = "is_false")]
+        allow_unhealthy: bool,
     },
+    /// The startup check enters a phase. Reopens a finished run.
+    Startup {
+        check: StartupCheck,
+    },
+    /// A trial pod may exist from now on.
+    TrialPodRequested,
+    TrialPodDeleted,
     /// The template is about to get the values, or to lose them again.
     Adopting(Box<Adoption>),
     /// The template is what it was before an adoption, and nobody is held.
@@ -206,6 +216,8 @@ pub(super) const fn is_false(value: &bool) -> bool {
 
 /// The first format that knows of templates that are changed by kapr.
 const ADOPTS: u32 = 3;
+/// The first format with startup checks. An older reader would skip the check, or leave its trial pod behind.
+const STARTUP_CHECKS: u32 = 5;
 
 impl Append {
     pub fn new(at: Timestamp, by: String, entries: Vec<Entry>) -> Self {
@@ -219,6 +231,9 @@ impl Append {
         if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
             self.schema = self.schema.max(ADOPTS);
         }
+        if record.has_startup_check() {
+            self.schema = self.schema.max(STARTUP_CHECKS);
+        }
         self
     }
 }
@@ -227,6 +242,11 @@ impl Entry {
     /// The first format that can say it. Who knows only the first one would take an abort for a rollback; who knows only the
     /// second one would leave a workload held; who knows only the third one would not restore what pods have of their own.
     const fn schema(&self) -> u32 {
+        if matches!(self, Self::RunStarted(started) if started.policy.verify_startup.is_some())
+            || matches!(self, Self::Startup { .. })
+        {
+            return STARTUP_CHECKS;
+        }
         if matches!(self, Self::RunStarted(started) if started.whole_pods) {
             return 4;
         }
@@ -249,6 +269,11 @@ impl Entry {
         if is_second { 2 } else { 1 }
     }
 
+    /// Whether the entry may follow the end of a run: to undo it, or to check and keep its values.
+    pub(super) const fn reopens_run(&self) -> bool {
+        matches!(self, Self::RollbackStarted { .. } | Self::Adopt { .. } | Self::Startup { .. })
+    }
+
     /// The entry's name in the file format, for messages.
     pub const fn name(&self) -> &'static str {
         match self {
@@ -267,6 +292,9 @@ impl Entry {
             Self::PersistenceCleared => "persistenceCleared",
             Self::PersistenceRestored => "persistenceRestored",
             Self::RollbackStarted { .. } => "rollbackStarted",
+            Self::Startup { .. } => "startup",
+            Self::TrialPodRequested => "trialPodRequested",
+            Self::TrialPodDeleted => "trialPodDeleted",
             Self::Resumed => "resumed",
             Self::Stopped(_) => "stopped",
             Self::Ended { .. } => "ended",

@@ -14,6 +14,7 @@ use crate::core::resources::ContainerResources;
 use crate::core::revision::Revision;
 use crate::core::rollout::cause::Cause;
 use crate::core::rollout::outcome::Ending;
+use crate::core::startup::StartupCheck;
 
 /// A finished run, folded.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -33,6 +34,16 @@ pub struct RunSummary {
     /// Pods of others that had to leave for those of the run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub startup: Option<StartupCheck>,
+}
+
+impl RunSummary {
+    /// When the last step passed, if it did.
+    pub fn validated_at(&self) -> Option<Timestamp> {
+        let steps = self.started.policy.steps.shares().len();
+        self.steps.iter().find(|step| step.step + 1 == steps)?.passed
+    }
 }
 
 /// A denied revision with its evidence.

@@ -16,6 +16,7 @@ use crate::core::health::Restarts;
 use crate::core::pod::PodUid;
 use crate::core::resources::ContainerResources;
 use crate::core::rollout::outcome::Stop;
+use crate::core::startup::StartupCheck;
 
 /// The run so far.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -42,6 +43,10 @@ pub struct KeptRun {
     analysis: Option<AnalysisState>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     adoption: Option<Progress>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    startup: Option<StartupCheck>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_trial_pod: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     preempted: Vec<String>,
 }
@@ -87,6 +92,8 @@ impl KeptRun {
             last_entry_at: run.last_entry_at,
             analysis: run.analysis.clone(),
             adoption: run.adoption.clone(),
+            startup: run.startup.clone(),
+            has_trial_pod: run.has_trial_pod,
             preempted: run.preempted.clone(),
             blocks,
         }
@@ -117,6 +124,8 @@ impl KeptRun {
             last_entry_at: self.last_entry_at,
             analysis: self.analysis,
             adoption: self.adoption,
+            startup: self.startup,
+            has_trial_pod: self.has_trial_pod,
             preempted: self.preempted,
         })
     }

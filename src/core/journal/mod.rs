@@ -23,11 +23,13 @@ use kept::KeptRun;
 
 use super::resources::ContainerResources;
 use super::revision::Revision;
+use super::rollout::cause::Cause;
 use super::rollout::outcome::Ending;
+use super::startup::StartupCheck;
 
 /// The newest format that is read. A reader that meets a higher one refuses to go on rather than guess; each append is
 /// written in the lowest that can say it.
-pub const SCHEMA: u32 = 4;
+pub const SCHEMA: u32 = 5;
 
 /// Finished runs that stay in the record.
 pub const KEPT_RUNS: usize = 10;
@@ -125,6 +127,19 @@ impl Record {
         Some(Validated { started: &run.started, by: &run.by, at, before })
     }
 
+    /// Every run in the record, oldest first. An unfinished run is summarized as of `now`.
+    pub fn summaries(&self, now: Timestamp) -> Vec<RunSummary> {
+        let last = self.run.as_ref().map(|run| run.summary(self.next_run_number(), now));
+        self.folded.runs.iter().cloned().chain(last).collect()
+    }
+
+    /// Whether any run or denial has data of a startup check.
+    fn has_startup_check(&self) -> bool {
+        self.run.as_ref().is_some_and(|run| run.startup.is_some() || run.started.policy.verify_startup.is_some())
+            || self.folded.runs.iter().any(|run| run.startup.is_some() || run.started.policy.verify_startup.is_some())
+            || self.folded.denied.values().any(|denial| matches!(denial.cause, Cause::StartupFailed(_)))
+    }
+
     pub fn next_run_number(&self) -> u32 {
         let last = self.folded.runs.iter().map(|run| run.started.run).max().unwrap_or(0);
         self.run.as_ref().map_or(last, |run| run.started.run.max(last)).saturating_add(1)
@@ -189,6 +204,9 @@ impl Record {
             | Entry::Adopt { .. }
             | Entry::Adopting(_)
             | Entry::TemplateRestored
+            | Entry::Startup { .. }
+            | Entry::TrialPodRequested
+            | Entry::TrialPodDeleted
             | Entry::LeftAlone { .. }
             | Entry::RollbackStarted { .. }
             | Entry::Resumed
@@ -214,6 +232,7 @@ impl Record {
     fn start(mut self, started: RunStarted, at: Timestamp, by: &str) -> Result<Self, JournalError> {
         let mut intents = BTreeMap::new();
         let (mut former, mut adoption) = (Vec::new(), None);
+        let has_trial_pod = self.run.as_ref().is_some_and(|old| old.has_trial_pod);
         // A run that supersedes another one is undone to what was before both.
         if started.supersedes.is_none() {
             self.folded.displaced = None;
@@ -239,6 +258,8 @@ impl Record {
         }
         self.wish = None;
         self.run = Some(Run {
+            startup: started.policy.verify_startup.map(|mode| StartupCheck::Pending { mode }),
+            has_trial_pod,
             started,
             at,
             by: by.to_owned(),

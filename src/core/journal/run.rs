@@ -18,6 +18,7 @@ use crate::core::pod::PodUid;
 use crate::core::resources::ContainerResources;
 use crate::core::rollout::cause::Cause;
 use crate::core::rollout::outcome::{Ending, Stop};
+use crate::core::startup::StartupCheck;
 
 /// A pod the run has or had an intent for.
 #[derive(Clone, PartialEq, Debug)]
@@ -69,6 +70,10 @@ pub struct Run {
     pub analysis: Option<AnalysisState>,
     /// What the run has done to the template, or was about to.
     pub adoption: Option<Progress>,
+    /// `None` without `--verify-startup`.
+    pub startup: Option<StartupCheck>,
+    /// A trial pod of this run, or of the one it superseded, may exist.
+    pub has_trial_pod: bool,
     /// Pods of others that the scheduler has ended for those of this run, as `namespace/name`.
     pub preempted: Vec<String>,
 }
@@ -171,8 +176,7 @@ impl Run {
 
     /// Notes who writes an entry with which an operator takes the run up.
     pub(super) fn taken_up(&mut self, entry: &Entry, at: Timestamp, by: &str) {
-        let takes_up = matches!(entry, Entry::Resumed)
-            || self.is_ended() && matches!(entry, Entry::RollbackStarted { .. } | Entry::Adopt { .. });
+        let takes_up = matches!(entry, Entry::Resumed) || self.is_ended() && entry.reopens_run();
         if takes_up && self.operator() != by {
             self.takeovers.push(Takeover { at, by: by.to_owned() });
         }
@@ -208,6 +212,7 @@ impl Run {
             not_restored,
             steps: self.steps.iter().map(StepRecord::folded).collect(),
             before: self.baselines(),
+            startup: self.startup.clone(),
             preempted: self.preempted.clone(),
         }
     }
@@ -219,8 +224,8 @@ impl Run {
             entry: entry.name(),
             state: format!("in run {run} after it ended"),
         };
-        // A finished run may be undone, and its values may be kept; nothing else may follow its end.
-        if self.is_ended() && !matches!(entry, Entry::RollbackStarted { .. } | Entry::Adopt { .. }) {
+
+        if self.is_ended() && !entry.reopens_run() {
             return Err(illegal(&entry, self.started.run));
         }
         self.check_step(&entry)?;
@@ -245,10 +250,10 @@ impl Run {
             }
             Entry::LeftAlone { why, pods } => self.leave_alone(why, pods),
             Entry::Persisting => self.enter(Stage::Persisting { since: at }),
-            Entry::Adopt { until } => {
-                self.enter(Stage::Persisting { since: at });
-                self.adoption = Some(Progress::Wanted { until });
-            }
+            Entry::Adopt { until, allow_unhealthy } => self.request_adoption(until, allow_unhealthy, at),
+            Entry::Startup { check } => self.set_startup(check, at),
+            Entry::TrialPodRequested => self.has_trial_pod = true,
+            Entry::TrialPodDeleted => self.has_trial_pod = false,
             Entry::Adopting(adoption) => self.adoption = Some(Progress::Begun(*adoption)),
             Entry::TemplateRestored => self.adoption = None,
             Entry::RollbackStarted { cause, keeps } => self.enter(Stage::RollingBack { cause, since: at, keeps }),
@@ -273,6 +278,23 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    fn request_adoption(&mut self, until: Option<Timestamp>, allow_unhealthy: bool, at: Timestamp) {
+        if self.is_ended() {
+            // A new `adopt` command does not inherit the unfinished check of an earlier one.
+            self.startup.take_if(|check| *check != StartupCheck::Passed);
+        }
+        self.enter(Stage::Persisting { since: at });
+        self.adoption = Some(Progress::Wanted { until });
+        self.started.policy.allow_unhealthy = allow_unhealthy;
+    }
+
+    fn set_startup(&mut self, check: StartupCheck, at: Timestamp) {
+        if self.is_ended() {
+            self.enter(Stage::Persisting { since: at });
+        }
+        self.startup = Some(check);
     }
 
     fn end(&mut self, ending: Ending, not_restored: Vec<Box<str>>, preempted: Vec<String>, at: Timestamp) {

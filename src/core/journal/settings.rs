@@ -16,6 +16,8 @@ struct Settings {
     header_files: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "LabelNames::is_default")]
     label_names: LabelNames,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    allow_unhealthy: bool,
 }
 
 pub fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
@@ -24,11 +26,13 @@ pub fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok,
     let prometheus = &mut policy.analysis.prometheus;
     let header_files = std::mem::take(&mut prometheus.header_files);
     let label_names = std::mem::take(&mut prometheus.label_names);
-    Settings { policy, header_files, label_names }.serialize(serializer)
+    let allow_unhealthy = std::mem::take(&mut policy.allow_unhealthy);
+    Settings { policy, header_files, label_names, allow_unhealthy }.serialize(serializer)
 }
 
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Policy, D::Error> {
-    let Settings { mut policy, header_files, label_names } = Settings::deserialize(deserializer)?;
+    let Settings { mut policy, header_files, label_names, allow_unhealthy } = Settings::deserialize(deserializer)?;
+    policy.allow_unhealthy |= allow_unhealthy;
     policy.analysis.prometheus.header_files.extend(header_files);
     if !label_names.is_default() {
         policy.analysis.prometheus.label_names = label_names;

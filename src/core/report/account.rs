@@ -8,6 +8,8 @@ use crate::core::admission::can_roll_back;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling};
 use crate::core::analysis::look::{Look, Outcome};
 use crate::core::analysis::verdict::Verdict;
+use crate::core::evidence::Checks;
+use crate::core::evidence::recheck::{self, UnhealthyPod};
 use crate::core::history::{Chapter, chapters};
 use crate::core::journal::{Fate, Record, Run, StepRecord};
 use crate::core::resources::{self, ContainerResources, Key};
@@ -29,6 +31,9 @@ pub struct Account {
     pub workload: WorkloadRef,
     pub chapter: Chapter,
     pub standing: Standing,
+    pub checks: Checks,
+    /// Pods that have crashed at the run's values since it was validated.
+    pub unhealthy: Vec<UnhealthyPod>,
     pub effect: Effect,
     pub wanted: Vec<Wanted>,
     pub signals: Vec<Signal>,
@@ -155,7 +160,15 @@ impl Account {
         };
         let signals = signals(&chapter.summary.steps);
         let later = source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number(&chapter));
+        let unhealthy = match source.live {
+            Live::Seen { pods, .. } if last.is_some() && standing == Standing::Done => {
+                recheck::since_validation(source.record, pods.values(), now)
+            }
+            Live::Seen { .. } | Live::Gone | Live::Unread(_) => Vec::new(),
+        };
         Ok(Self {
+            checks: Checks::of(&chapter.summary).rechecked(&unhealthy),
+            unhealthy,
             workload: source.workload.clone(),
             effect: Effect::of(&chapter),
             gaps: gaps(&Scene { chapter: &chapter, standing, wanted: &wanted, signals: &signals, pods: &pods }, source),

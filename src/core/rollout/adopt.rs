@@ -2,7 +2,7 @@
 //! takes them out again. One task is asked for at a time; what it would write is recorded first.
 
 use super::choose;
-use super::event::{Event, Level};
+use super::event::{Event, Level, PodState};
 use super::observation::{Observation, WorkloadSighting};
 use super::outcome::{Ending, Stop};
 use super::pod::{Asks, Pod, Stand};
@@ -102,7 +102,9 @@ impl Rollout {
         }
         let lacks = |pod: &Pod| {
             let is_known = matches!(pod.fate, Some(Fate::Foreign | Fate::Skipped)) || pod.is_gone();
-            !is_known && (pod.seen.asks != Asks::Target || is_coming(pod) || matches!(pod.stand, Stand::Bad(..)))
+            // A pod that has restarted since the run still has the values.
+            let has_failed = matches!(pod.stand, Stand::Bad(state, _) if state != PodState::Unhealthy);
+            !is_known && (pod.seen.asks != Asks::Target || is_coming(pod) || has_failed)
         };
         let name = |uid| observation.pods.get(uid).map(|view| view.name.clone());
         let lacking = self.pods.iter().filter(|(_, pod)| lacks(pod)).filter_map(|(uid, _)| name(uid));
@@ -110,7 +112,7 @@ impl Rollout {
         let before = out.events.len();
         out.events.extend(told);
         self.adopting.lacks = out.events.len() > before;
-        self.end(Ending::Persisted, observation.now, out);
+        self.finish_adoption(observation, out);
         true
     }
 

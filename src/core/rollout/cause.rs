@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::node_words::brief;
 use crate::core::policy::duration_text;
+use crate::core::startup::StartupFailure;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "reason", rename_all_fields = "camelCase")]
@@ -69,6 +70,10 @@ pub enum Cause {
     },
     /// The analysis could not tell, and the policy says that the run goes back then.
     Inconclusive { evaluator: String, message: String },
+    /// A new pod did not start with the values.
+    StartupFailed(StartupFailure),
+    /// The startup check did not pass, for a reason unrelated to the values.
+    StartupInconclusive { message: String },
     /// No pod is left that the run may resize, or none that could prove the change; why, where that is not all.
     NothingLeft {
         #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -94,6 +99,7 @@ impl Cause {
         !matches!(
             self,
             Self::Inconclusive { .. }
+                | Self::StartupInconclusive { .. }
                 | Self::NamespaceLimit { .. }
                 | Self::NotSent { .. }
                 | Self::NothingLeft { .. }
@@ -177,6 +183,8 @@ impl fmt::Display for Cause {
                 write!(f, "{evaluator}: {message}{times}")
             }
             Self::Inconclusive { evaluator, message } => write!(f, "{evaluator} could not tell: {message}"),
+            Self::StartupFailed(failure) => write!(f, "startup check failed: {failure}"),
+            Self::StartupInconclusive { message } => write!(f, "startup check inconclusive: {message}"),
             Self::NothingLeft { message } if message.is_empty() => write!(f, "no pod is left that this run may resize"),
             Self::NothingLeft { message } => f.write_str(message),
             Self::Displaces { pods } => write!(f, "the scheduler ended other pods to make room: {}", pods.join(", ")),

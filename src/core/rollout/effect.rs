@@ -9,6 +9,7 @@ use crate::core::own;
 use crate::core::persist::Order;
 use crate::core::pod::{ContainerRole, ContainerView, PodUid, PodView};
 use crate::core::resources::{ContainerResources, Resources};
+use crate::core::startup::trial;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
@@ -28,6 +29,8 @@ pub enum Effect {
     Adopt(Box<adopt::Order>),
     /// No manifest of somebody else is waited for any more.
     LetGo,
+    /// Create, read or delete a pod of the startup check.
+    Startup(Box<trial::Request>),
 }
 
 #[derive(Clone, PartialEq, Debug)]

@@ -11,6 +11,7 @@ use crate::core::analysis::series::Answer;
 use crate::core::persist::{Delivery, Kept};
 use crate::core::pod::{PodUid, PodView};
 use crate::core::resources::Resources;
+use crate::core::startup::trial;
 use crate::core::time::Steady;
 use crate::core::workload::WorkloadView;
 
@@ -32,6 +33,8 @@ pub struct Observation<'a> {
     pub measured: Option<Vec<Measured>>,
     /// The answer to the order to keep the values.
     pub kept: Option<Kept>,
+    /// The response to the startup check's request.
+    pub startup: Option<trial::Response>,
     /// The API server does not answer: since when, and its last words. While it lasts no time runs out.
     pub blind: Option<(Timestamp, String)>,
     pub budget: Budget,
@@ -54,6 +57,7 @@ impl<'a> Observation<'a> {
             answers: Vec::new(),
             measured: None,
             kept: None,
+            startup: None,
             blind: None,
             budget: Budget::Unlimited,
             displaced: Vec::new(),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::event::PodState;
+use crate::core::evidence::Checks;
 use crate::core::resources::ContainerResources;
 use crate::core::revision::Revision;
 use crate::core::workload::WorkloadRef;
@@ -100,6 +101,10 @@ pub struct RunResult {
     /// The recommendation.
     pub target: ContainerResources,
     pub pods: Vec<PodResult>,
+    pub checks: Checks,
+    /// A limit went down, and no container has started with it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub startup_untested: bool,
     /// Values that pods born from the template will have instead, per container; empty where the template agrees.
     pub born_with: ContainerResources,
     /// Where pods went back to, unless the template has the same; the most frequent first.
@@ -108,6 +113,9 @@ pub struct RunResult {
     /// The template had the values, and this process has put its old ones back.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub template_restored: bool,
+    /// The startup check did not pass and the template still has the values: the manifest must go back to these.
+    #[serde(skip_serializing_if = "ContainerResources::is_empty")]
+    pub revert_manifest_to: ContainerResources,
     /// What an admission policy of an earlier run brings in again, now that this one is undone.
     #[serde(skip_serializing_if = "ContainerResources::is_empty")]
     pub kept_again: ContainerResources,

@@ -11,14 +11,18 @@ use super::outcome::{Conclusion, Ending, OldValues, PodResult, RunResult, Stop};
 use super::persist::Stands;
 use super::pod::{Asks, Pod, Stand};
 use super::step::Rollout;
+use crate::core::adopt::Progress;
 use crate::core::eligibility;
+use crate::core::evidence::Checks;
 use crate::core::exit::Exit;
+use crate::core::journal::RunSummary;
 use crate::core::journal::{Entry, Fate, Intent, most_frequent};
 use crate::core::persist::{Delivery, Persist};
 use crate::core::pod::PodUid;
 use crate::core::refusal::Refusal;
-use crate::core::resources::{ContainerResources, Resources, born_with, common, set_flags};
-use crate::core::workload::{WorkloadKind, WorkloadView};
+use crate::core::resources::{ContainerResources, Resources, born_with, carries, common, set_flags};
+use crate::core::startup::{StartupCheck, preflight};
+use crate::core::workload::WorkloadKind;
 
 /// The result of a process that may neither go on nor write.
 pub fn stopped(rollout: &Rollout, stop: Stop, observation: &Observation<'_>) -> RunResult {
@@ -50,7 +54,12 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let unkept = is_kept && *conclusion == Conclusion::Ended(Ending::ValidatedWithoutPersistence);
     let exit = match &rollout.adopting.stop {
         Some(stop) if unkept => exit_of(&Conclusion::Stopped(stop.clone()), left),
-        _ => exit_of(conclusion, left || unkept),
+        _ => match rollout.run.startup.as_ref().filter(|_| validated) {
+            None | Some(StartupCheck::Passed) => exit_of(conclusion, left || unkept),
+            Some(StartupCheck::Inconclusive { .. }) => Exit::Inconclusive,
+            // The check was requested and never ran.
+            Some(_) => Exit::DoneExcept,
+        },
     };
     let (old_values, template) = old_values(rollout, conclusion, &pods, observation);
     let again = rollout.displaced.as_ref().filter(|displaced| displaced.stands == Stands::Back);
@@ -63,7 +72,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         {
             ContainerResources::new()
         }
-        Conclusion::Ended(_) | Conclusion::Stopped(_) => template_gives(rollout, observation),
+        Conclusion::Ended(_) | Conclusion::Stopped(_) => {
+            born_with(&rollout.run.started.target, &current_template(rollout, observation))
+        }
     };
     RunResult {
         conclusion: conclusion.clone(),
@@ -73,13 +84,48 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         revision: rollout.run.started.revision.clone(),
         target: rollout.run.started.target.clone(),
         pods,
+        checks: checks(rollout, conclusion, observation),
+        startup_untested: validated && is_startup_untested(rollout, observation),
         next: next_commands(rollout, conclusion, &born_with, observation.workload),
         born_with,
         old_values,
         template_restored: rollout.adopting.is_back,
+        revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
         kept_again: again.map(|displaced| displaced.order.target.clone()).unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
     }
+}
+
+fn checks(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<'_>) -> Checks {
+    let summary = rollout.run.summary(rollout.run.started.run, observation.now);
+    match conclusion {
+        Conclusion::Ended(ending) => Checks::of(&RunSummary { ending: ending.clone(), ..summary }),
+        Conclusion::Stopped(_) => Checks::of(&summary),
+    }
+}
+
+fn values_to_revert(
+    rollout: &Rollout,
+    conclusion: &Conclusion,
+    observation: &Observation<'_>,
+) -> Option<ContainerResources> {
+    let target = &rollout.run.started.target;
+    let is_startup = matches!(conclusion.cause()?, Cause::StartupFailed(_) | Cause::StartupInconclusive { .. });
+    let old = born_with(target, rollout.run.baseline_blocks().first()?);
+    (is_startup && carries(&current_template(rollout, observation), target)).then_some(old)
+}
+
+fn is_startup_untested(rollout: &Rollout, observation: &Observation<'_>) -> bool {
+    let run = &rollout.run;
+    let template = match &run.adoption {
+        Some(Progress::Begun(adoption) | Progress::Over(adoption)) => {
+            adoption.had.iter().map(|(name, block)| (name.clone(), block.values())).collect()
+        }
+        Some(Progress::Wanted { .. }) | None => current_template(rollout, observation),
+    };
+    let resized = run.intents.iter().find_map(|(uid, intent)| Some((observation.pods.get(uid)?, &intent.baseline)));
+    run.startup != Some(StartupCheck::Passed)
+        && resized.is_some_and(|(pod, baseline)| preflight::is_untested(&run.started.target, &template, baseline, pod))
 }
 
 /// Adds those who had to leave for the run to its end: they are counted when it is known that nobody else will.
@@ -100,14 +146,9 @@ pub fn tell_preempted(effects: &mut [Effect], events: &mut [Event], pods: &[Stri
     }
 }
 
-/// What the template gives to new pods where it differs from the recommendation.
-fn template_gives(rollout: &Rollout, observation: &Observation<'_>) -> ContainerResources {
+/// The template's values, including this run's writes that the cached workload does not show yet.
+pub(super) fn current_template(rollout: &Rollout, observation: &Observation<'_>) -> ContainerResources {
     let WorkloadSighting::Present(workload) = observation.workload else { return ContainerResources::new() };
-    born_with(&rollout.run.started.target, &template(rollout, workload))
-}
-
-/// The template as it is since the run has changed it.
-fn template(rollout: &Rollout, workload: &WorkloadView) -> ContainerResources {
     let mut template = workload.template.clone();
     template.extend(rollout.adopting.written.clone());
     template
@@ -131,12 +172,12 @@ fn old_values(
     observation: &Observation<'_>,
 ) -> (Vec<OldValues>, ContainerResources) {
     let (mut found, mut says) = (Vec::<OldValues>::new(), ContainerResources::new());
-    let (Conclusion::Ended(Ending::RolledBack { .. }), WorkloadSighting::Present(workload)) =
+    let (Conclusion::Ended(Ending::RolledBack { .. }), WorkloadSighting::Present(_)) =
         (conclusion, observation.workload)
     else {
         return (found, says);
     };
-    let template = template(rollout, workload);
+    let template = current_template(rollout, observation);
     let template = template.iter().map(|(name, block)| (name.clone(), block.with_implied_requests()));
     let template = template.collect();
     let back = rollout.run.intents.values().zip(pods).filter(|(_, pod)| pod.is_back());
@@ -287,12 +328,13 @@ pub(super) fn exit_of(conclusion: &Conclusion, except: bool) -> Exit {
                 Exit::Done
             }
         }
+        Conclusion::Ended(Ending::RolledBack { cause: Cause::StartupInconclusive { .. } })
+        | Conclusion::Stopped(Stop::Inconclusive { .. }) => Exit::Inconclusive,
         Conclusion::Ended(Ending::RolledBack { .. }) => Exit::RolledBack,
         Conclusion::Ended(Ending::RollbackIncomplete { .. }) => Exit::RollbackIncomplete,
         Conclusion::Stopped(Stop::Interrupted { signal: 2 }) => Exit::Interrupted,
         Conclusion::Stopped(Stop::Interrupted { .. }) => Exit::Terminated,
         Conclusion::Stopped(Stop::TimedOut) => Exit::TimedOut,
-        Conclusion::Stopped(Stop::Inconclusive { .. }) => Exit::Inconclusive,
         Conclusion::Ended(Ending::Superseded { .. })
         | Conclusion::Stopped(Stop::SupersedeWished { .. } | Stop::LostLock { .. }) => Exit::HeldByAnother,
         Conclusion::Stopped(Stop::Refused { .. }) => Exit::RefusedBefore,

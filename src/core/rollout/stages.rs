@@ -16,6 +16,7 @@ use super::sum::Sum;
 use crate::core::journal::{Entry, Fate, Generations, Stage};
 use crate::core::persist::Persist;
 use crate::core::pod::PodUid;
+use crate::core::startup::StartupCheck;
 
 impl Rollout {
     /// Changes the stage as often as what was seen allows.
@@ -39,11 +40,14 @@ impl Rollout {
 
     /// One change of stage, if one is due.
     fn advance(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
+        // A superseded run may have left the workload paused.
+        if matches!(self.run.stage, Stage::Stepping { .. }) && self.run.adoption.is_some() {
+            return self.take_template_back(observation, out).unwrap_or_default();
+        }
+        if let Some(changed) = self.advance_startup(observation, out) {
+            return changed;
+        }
         match self.run.stage.clone() {
-            // A run that this one supersedes may have held the workload.
-            Stage::Stepping { .. } if self.run.adoption.is_some() => {
-                self.take_template_back(observation, out).unwrap_or_default()
-            }
             Stage::Stepping { step } if step >= self.run.started.policy.steps.shares().len() => {
                 self.finish(observation, out)
             }
@@ -232,7 +236,10 @@ impl Rollout {
         }
         match self.run.started.policy.persist {
             Persist::None => self.end(Ending::ValidatedWithoutPersistence, observation.now, out),
-            Persist::Adopt => self.record(out, Entry::Adopt { until: None }, observation.now),
+            Persist::Adopt => {
+                let allow_unhealthy = self.run.started.policy.allow_unhealthy;
+                self.record(out, Entry::Adopt { until: None, allow_unhealthy }, observation.now);
+            }
             Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => {
                 self.record(out, Entry::Persisting, observation.now);
             }
@@ -244,7 +251,8 @@ impl Rollout {
         let pods = self.run.intents.values().filter(|intent| intent.fate != Fate::Foreign).count();
         self.record(out, Entry::RollbackStarted { cause: cause.clone(), keeps: false }, observation.now);
         // With the failure, not with the end of the rollback: whatever becomes of that, the revision was found wrong.
-        if cause.denies() {
+        // A failed replacement pod is the exception: the rollback first shows whether it starts with the old values.
+        if cause.denies() && !matches!(self.run.startup, Some(StartupCheck::Replacing(_))) {
             let revision = self.run.started.revision.clone();
             out.entries.push(Entry::Denied { revision, cause: cause.clone() });
         }
@@ -254,6 +262,7 @@ impl Rollout {
 
     /// The run wants something else of every pod.
     fn turn(&mut self, observation: &Observation<'_>, out: &mut Out) {
+        self.startup.reset_phase();
         if observation.blind.is_none() {
             return self.look_at(self.run.intents.keys().cloned().collect(), observation, out);
         }
@@ -269,7 +278,9 @@ impl Rollout {
             let is_moving = matches!(pod.stand, Stand::Sent { .. } | Stand::Moving(_) | Stand::Bad(..));
             is_moving || pod.fate.is_some() && pod.seen.busy
         };
-        let has_to_restore = self.run.adoption.is_some() || self.displaced.as_ref().is_some_and(Displaced::is_due);
+        let has_to_restore = self.run.adoption.is_some()
+            || self.run.has_trial_pod
+            || self.displaced.as_ref().is_some_and(Displaced::is_due);
         if observation.blind.is_none() && !has_to_restore && !self.pods.values().any(asks) {
             self.pods.values_mut().filter(|pod| pod.fate.is_some()).for_each(Pod::stay);
             return self.end(Ending::Aborted { by: by.to_owned() }, observation.now, out);
@@ -283,10 +294,11 @@ impl Rollout {
         if let Some(changed) = self.take_template_back(observation, out) {
             return changed;
         }
-        if !persist::is_restored(self, observation, out)
-            || self.sum.open > 0
-            || !keeps && !self.has_successors(observation, out)
-        {
+        let is_policy_restored = persist::is_restored(self, observation, out);
+        if let Some(changed) = self.restore_replacement(&cause, keeps, observation, out) {
+            return changed;
+        }
+        if !is_policy_restored || self.sum.open > 0 || !keeps && !self.has_successors(observation, out) {
             return false;
         }
         let kept = self.pods.iter().filter(|(_, pod)| matches!(pod.stand, Stand::Kept(_)));
@@ -321,8 +333,11 @@ impl Rollout {
         self.work = Work::Over(Conclusion::Ended(ending));
     }
 
-    /// Orders once, and ends with the answer. Pods are not judged any more: what was to be proven is proven.
+    /// Rechecks the pods, requests persistence once, and ends with the response.
     fn advance_persisting(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
+        if self.refuse_unhealthy(observation, out) {
+            return true;
+        }
         if self.run.adoption.is_some() {
             return self.adopt(observation, out);
         }

@@ -23,17 +23,20 @@ use super::pod::{Pod, Stand};
 use super::replace;
 use super::result::result;
 use super::send::{self, HeldBack};
+use super::startup::StartupState;
 use super::sum::Sum;
 use super::wait::waiting;
 use super::waiting::WaitingOn;
 use crate::core::adopt;
 use crate::core::analysis::evaluator::Question;
 use crate::core::eviction::objects::Target;
+use crate::core::journal::RunSummary;
 use crate::core::journal::{Entry, Fate, LeftAlone, Record, Run, Stage};
 use crate::core::persist::{Kept, Order};
 use crate::core::pod::PodUid;
 use crate::core::preemption;
 use crate::core::resources::ContainerResources;
+use crate::core::startup::trial;
 use crate::core::time::{Limits, Steady, elapsed};
 use crate::core::workload::WorkloadRef;
 
@@ -55,6 +58,9 @@ pub struct Rollout {
     /// What this process knows of the analysis beyond the record.
     pub(super) analysis: Option<Progress>,
     pub(super) adopting: Adopting,
+    pub(super) startup: StartupState,
+    /// The earlier runs, for the health recheck.
+    pub(super) history: Vec<RunSummary>,
     /// Values that earlier runs may have left on pods, with their numbers, the last one first.
     pub(super) earlier: Vec<(u32, ContainerResources)>,
     /// What comes back into the cluster when the run is undone.
@@ -105,6 +111,7 @@ pub(super) struct Out {
     pub template: Option<adopt::Order>,
     pub adopted: Option<adopt::Answer>,
     pub lets_go: bool,
+    pub startup: Option<trial::Request>,
     /// Those of the run; each pod knows its own.
     pub limits: Limits,
 }
@@ -124,10 +131,12 @@ pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
             _ => None,
         },
         lets_go: false,
+        startup: None,
         limits: Limits::at(observation.steady),
     };
     let mut held = HeldBack::default();
     if !rollout.is_over() {
+        rollout.startup.receive(observation);
         let answered = rollout.hear(observation, &mut out);
         rollout.obey(observation, &mut out);
         if observation.blind.is_none() && !rollout.is_over() {
@@ -150,6 +159,7 @@ pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
     effects.extend(out.questions.map(Effect::Ask));
     effects.extend(out.order.map(|order| Effect::Keep(Box::new(order))));
     effects.extend(out.template.map(|order| Effect::Adopt(Box::new(order))));
+    effects.extend(out.startup.map(|request| Effect::Startup(Box::new(request))));
     effects.extend(out.lets_go.then_some(Effect::LetGo));
     let conclusion = match &rollout.work {
         Work::Over(conclusion) => Some(conclusion.clone()),
@@ -179,6 +189,8 @@ impl Rollout {
             pace: Pace::Full,
             analysis: None,
             adopting: Adopting::default(),
+            startup: StartupState::default(),
+            history: Vec::new(),
             earlier: Vec::new(),
             displaced: None,
         }
@@ -188,6 +200,7 @@ impl Rollout {
     #[must_use]
     pub fn after_runs_of(mut self, record: &Record) -> Self {
         self.earlier = record.left_on_pods();
+        self.history.clone_from(&record.folded.runs);
         self.displaced = record.kept_before(&self.workload).map(|order| Displaced { order, stands: Stands::Away });
         self
     }
@@ -409,10 +422,9 @@ impl Rollout {
 
     /// Asked to stop, and every patch is answered: say so in the record and leave.
     fn stop_when_quiet(&mut self, observation: &Observation<'_>, out: &mut Out) {
-        let Work::Stopping { why, .. } = &self.work else { return };
+        let Work::Stopping { why, since } = self.work.clone() else { return };
         let sending = self.pods.values().any(|pod| matches!(pod.stand, Stand::Sent { .. }));
-        if !sending {
-            let why = why.clone();
+        if self.delete_trial_on_stop(since, observation, out) && !sending {
             self.record(out, Entry::Stopped(why.clone()), observation.now);
             self.work = Work::Over(Conclusion::Stopped(why));
         }

@@ -28,6 +28,9 @@ pub(super) fn waiting(rollout: &Rollout, observation: &Observation<'_>, held: &H
         }
         (Work::On | Work::Ordered, None) => {}
     }
+    if let Some(waiting) = rollout.startup_wait(observation) {
+        return Some(waiting);
+    }
     if let Some(since) = rollout.empty
         && !rollout.run.is_rolling_back()
     {

@@ -56,6 +56,12 @@ pub enum WaitReason {
     Evicting { pods: usize, pod: Box<str> },
     /// A pod has left, and its successor is not ready.
     Successor { pod: Box<str> },
+    /// The trial pod or the replacement pod of the startup check is starting.
+    Startup { pod: Box<str> },
+    /// The trial pod is terminating.
+    TrialDeletion { pod: Box<str> },
+    /// The startup check has evicted this pod, and no new pod exists yet.
+    Replacement { pod: Box<str> },
     /// A `PodDisruptionBudget` allows no pod to be away.
     Budget { name: String },
     /// The workload has no pod at the moment that the run may resize.
@@ -113,6 +119,9 @@ impl WaitReason {
             Self::Unavailable { .. } => "a restarting pod is ready again",
             Self::Evicting { .. } => "they have left, or --deferred-timeout ends it",
             Self::Successor { .. } => "it is ready, or --deferred-timeout ends it",
+            Self::Startup { .. } => "it stays ready or fails, or --resize-timeout ends it",
+            Self::TrialDeletion { .. } => "it is gone, or --resize-timeout ends it",
+            Self::Replacement { .. } => "a new pod exists, or --deferred-timeout ends it",
             Self::Budget { .. } => "the PodDisruptionBudget allows a disruption",
             Self::NoPods => "there is an eligible pod, or --resize-timeout ends it",
             Self::Persistence => "a dry run shows that they act",
@@ -156,6 +165,9 @@ impl fmt::Display for WaitReason {
             Self::Unavailable { max_unavailable } => {
                 write!(f, "restarting pods to come back (at most {max_unavailable} at a time)")
             }
+            Self::Startup { pod } => write!(f, "pod {pod} to start"),
+            Self::TrialDeletion { pod } => write!(f, "trial pod {pod} to terminate"),
+            Self::Replacement { pod } => write!(f, "pod {pod} to be replaced"),
             Self::Successor { pod } => write!(f, "the successor of pod {pod}"),
             Self::Evicting { pods: 1, pod } => write!(f, "pod {pod} to leave for another node"),
             Self::Evicting { pods, pod } => write!(f, "{} to leave for other nodes, {pod} among them", count(*pods)),

@@ -32,6 +32,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
             Input::Renewed(hold, renewed) => self.note_renewed(hold, renewed),
             Input::Measured(measured) => self.measured = Some(measured),
             Input::Kept(kept) => self.kept = Some(kept),
+            Input::Startup(response) => self.startup = Some(response),
             Input::Pulse(answer) => self.pulse.note(&answer, self.by.clock.now()),
             Input::Budget(asked, budget) => self.allowance.note(asked, budget),
             Input::Workload(seen, displaced) => {

@@ -22,6 +22,7 @@ use crate::core::rollout::event::{Event, Level};
 use crate::core::rollout::observation::{Command, ResizeAnswer};
 use crate::core::rollout::outcome::Stop;
 use crate::core::rollout::waiting::WaitingOn;
+use crate::core::startup::trial;
 use crate::store::{Store, StoreError};
 
 /// How long a process that was asked to stop waits for the answer to its last write.
@@ -63,6 +64,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
                     let hands = Hands { cluster: self.by.cluster, clock: self.by.clock, door: self.by.door };
                     self.inputs.push(async move { Input::Kept(Kept::Template(hands.carry_out(&order).await)) }.boxed());
                 }
+                Effect::Startup(request) => self.send_startup_request(*request),
                 Effect::LetGo => self.by.door.let_go(),
                 Effect::Ask(questions) => {
                     let metrics = self.by.metrics;
@@ -194,6 +196,18 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
             };
             self.inputs.push(renew.boxed());
         }
+    }
+
+    fn send_startup_request(&mut self, request: trial::Request) {
+        let (cluster, hold) = (self.by.cluster, self.hold.clone());
+        let send = async move {
+            if hold.is_safe() {
+                cluster.startup_request(&request).await
+            } else {
+                trial::Response::Retry(LEASE_FIRST.to_owned())
+            }
+        };
+        self.inputs.push(send.map(Input::Startup).boxed());
     }
 
     fn read_budgets(&mut self) {

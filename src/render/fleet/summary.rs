@@ -9,7 +9,9 @@ use super::{asks, more_or_less, name};
 use crate::core::exit::Exit;
 use crate::core::fleet::{Event, Item, Total};
 use crate::core::resources::Key;
+use crate::core::startup::preflight::NOT_TESTED;
 use crate::core::status::command;
+use crate::render::evidence::fleet_warnings;
 use crate::render::paint::{Line, Paint};
 use crate::render::sink::Sink;
 use crate::render::table::{Column, Cut, Table};
@@ -65,6 +67,14 @@ impl Summary {
             more => {
                 let _ = writeln!(text, "and {more} more: -o json has all reasons, and so has kubectl kapr history");
             }
+        }
+        // Downtime matters only beforehand; untested startup also afterwards.
+        let still_applies = |item: &&Item| {
+            item.outcome.outcome == PLANNED
+                || item.outcome.exit_code == 0 && item.member.startup_warning.as_deref() == Some(NOT_TESTED)
+        };
+        for warning in fleet_warnings(total.items.iter().filter(still_applies).map(|item| &item.member)) {
+            let _ = writeln!(text, "{warning}");
         }
         text + &self.last_line(total) + "\n" + &next(total, has_contexts)
     }

@@ -67,6 +67,8 @@ fn account(account: &Account, report: &Report) -> Value {
         },
         "target": run.started.target,
         "steps": run.steps,
+        "checks": account.checks,
+        "unhealthy": account.unhealthy,
         "pods": pods(account),
         "preempted": run.preempted,
         "notObserved": account.gaps.iter().map(|gap| words.gap(gap, account)).collect::<Vec<_>>(),

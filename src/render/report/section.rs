@@ -5,13 +5,14 @@ use jiff::Timestamp;
 use super::chart::{Bar, Chart, bars, share};
 use super::figures::{Figure, money, setting};
 use super::words::{Advice, Words, before, minute, plain, reason, standing, undo};
+use crate::core::evidence::recheck;
 use crate::core::history::Chapter;
 use crate::core::journal::Fate;
 use crate::core::past::{Found, short};
 use crate::core::report::{Account, Effect, Now, Place, PodRow, Pods, Report, Standing, Unknown, Wanted};
 use crate::render::past_view::charts;
 use crate::render::text::{age, clean, plural};
-use crate::render::wording;
+use crate::render::{evidence, wording};
 
 pub struct Section {
     pub id: usize,
@@ -79,7 +80,9 @@ pub struct Other {
 
 impl Section {
     pub fn new(id: usize, account: &Account, report: &Report, words: Words) -> Self {
-        let (symbol, word) = standing(account.standing);
+        let crashes = recheck::describe(&account.unhealthy).map(|crashes| (words.quote)(&crashes));
+        let shown = if crashes.is_some() { Standing::NeedsHelp } else { account.standing };
+        let (symbol, word) = standing(shown);
         let run = &account.chapter.summary;
         let change = account.effect.change();
         Self {
@@ -88,9 +91,9 @@ impl Section {
             place: place(account, report, words),
             symbol,
             word,
-            class: class(account.standing),
+            class: class(shown),
             outcome: words.outcome(account),
-            cause: words.cause(account),
+            cause: words.cause(account).or(crashes),
             pods: change.map_or_else(|| account.chapter.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
             money: change.and_then(|change| money(report.prices.as_ref(), change)),
@@ -233,6 +236,7 @@ fn facts(account: &Account, now: Timestamp, words: Words) -> Vec<(&'static str, 
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
         ("Began", minute(run.at)),
         ("Ended", ended),
+        ("Checks", evidence::lines(account.checks).join(", ")),
         ("By", (words.quote)(&run.by)),
     ];
     facts.extend(

@@ -23,4 +23,5 @@ mod secrets;
 mod servers;
 mod signals;
 mod sources;
+mod startup;
 mod whole_pod;

@@ -34,6 +34,7 @@ mod respond;
 mod restarts;
 mod rights;
 mod room;
+mod startup;
 mod steps;
 mod stopped;
 mod whole_pod;

@@ -20,7 +20,7 @@ use super::stage::{Actor, Stage, Wish, policy};
 
 /// Where the process dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Moment {
+pub enum Moment {
     /// The write never reaches the server.
     Before(u64),
     /// The server took the write; its answer is never read.
@@ -55,7 +55,7 @@ fn arm(stage: &Stage, moment: Moment) -> Arc<Notify> {
 }
 
 /// Runs the first operator until it dies or ends; `true` if it ended by itself.
-async fn first(stage: &Stage, actor: &Actor, wish: Wish<'_>, moment: Moment) -> bool {
+pub async fn first(stage: &Stage, actor: &Actor, wish: Wish<'_>, moment: Moment) -> bool {
     let dead = arm(stage, moment);
     let ended = tokio::select! {
         result = actor.act(wish) => { let _ = result; true }

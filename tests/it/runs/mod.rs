@@ -15,6 +15,7 @@ mod requests;
 mod respond;
 mod rights;
 pub mod stage;
+mod startup;
 mod supersede;
 
 mod two_operators;

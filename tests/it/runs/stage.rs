@@ -6,6 +6,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::{Cluster as _, KubeCluster, KubeLifecycle, connect::Connection};
+use kapr::core::adopt::fit;
+use kapr::core::adopt::request::AdoptRequest;
 use kapr::core::analysis::gate::Server;
 use kapr::core::before::first_entries;
 use kapr::core::journal::{Entry, Record, RunStarted};
@@ -16,7 +18,7 @@ use kapr::core::rollout::event::Event;
 use kapr::core::rollout::observation::Command;
 use kapr::core::rollout::outcome::RunResult;
 use kapr::core::status::Status;
-use kapr::core::workload::{WorkloadKind, WorkloadRef};
+use kapr::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::engine::evict::Leavers;
 use kapr::engine::{Decide, Door, Failed, Holder, Intention, Operator, Reader};
 use kapr::sandbox::{Sandbox, SandboxConfig};
@@ -57,6 +59,7 @@ pub struct Actor {
 pub enum Wish<'a> {
     /// `rollout --set …`
     Rollout(&'a str, Policy),
+    Adopt(AdoptRequest),
     Resume,
     RollBack,
     Abort,
@@ -256,6 +259,7 @@ impl Actor {
                 let recommendation = recommendation(values);
                 Box::new(move |record, _| start(record, &recommendation, policy.clone(), &uid, eligible))
             }
+            Wish::Adopt(request) => adopt(request, workload.clone()),
             Wish::Resume => Box::new(|record, _| match record.active() {
                 Some(_) => Ok(Vec::new()),
                 None => Err("nothing to resume".to_owned()),
@@ -325,4 +329,12 @@ fn start(
         program: "test".to_owned(),
     };
     first_entries(record, &web(), &start).map_err(|objection| objection.sentence)
+}
+
+fn adopt(request: AdoptRequest, workload: WorkloadView) -> Decide<'static, String> {
+    Box::new(move |record, _| {
+        let validated = fit::proven(record, &web()).map_err(|objection| objection.sentence)?;
+        let is_in_template = workload.new_pods_have(&validated.target);
+        Ok(request.entries(record, validated, is_in_template))
+    })
 }

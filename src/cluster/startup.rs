@@ -1,0 +1,145 @@
+//! The API calls of the startup check.
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, try_join_all};
+use kube::api::{DeleteParams, GetParams, ListParams, PostParams, Preconditions};
+use kube::core::Request as Calls;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::answer::Meaning;
+use super::policies::{ask, get, workloads};
+use super::seen_pod::SeenPod;
+use super::translate::pod_view;
+use super::{ClusterError, KubeCluster, explain};
+use crate::core::resources::ContainerResources;
+use crate::core::startup::preflight::{TrialContext, claim_names};
+use crate::core::startup::trial::{Action, Request, Response, TRIAL, load_balancer_gate, manifest, pod_name};
+use crate::core::workload::WorkloadRef;
+
+pub trait StartupPods: Send + Sync {
+    /// Performs one request. Writes are not retried.
+    fn startup_request<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Response>;
+}
+
+impl StartupPods for KubeCluster {
+    fn startup_request<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Response> {
+        async move { self.perform(request).await.unwrap_or_else(|error| error_response(&error, Response::Retry)) }
+            .boxed()
+    }
+}
+
+fn core_api(workload: &WorkloadRef, resource: &str) -> Calls {
+    Calls::new(format!("/api/v1/namespaces/{}/{resource}", workload.namespace))
+}
+
+impl KubeCluster {
+    pub async fn trial_context(&self, workload: &WorkloadRef) -> Result<TrialContext, ClusterError> {
+        let context = self.read_trial_context(workload).await;
+        context
+            .map_err(|error| ClusterError::of(format!("cannot check whether {workload} may run a trial pod"), &error))
+    }
+
+    async fn read_trial_context(&self, reference: &WorkloadRef) -> kube::Result<TrialContext> {
+        let params = GetParams::default();
+        let workload = ask(&self.read, workloads(reference).get(&reference.name, &params)).await?;
+        let services = ask(&self.read, core_api(reference, "services").list(&ListParams::default())).await?;
+        let claims = core_api(reference, "persistentvolumeclaims");
+        let claims = claim_names(&workload)
+            .into_iter()
+            .map(|name| get(&self.read, claims.get(name, &params)))
+            .collect::<Vec<_>>();
+        let claims = try_join_all(claims).await?.into_iter().flatten().collect();
+        Ok(TrialContext { workload, services: services["items"].as_array().cloned().unwrap_or_default(), claims })
+    }
+
+    async fn perform(&self, request: &Request) -> kube::Result<Response> {
+        let name = pod_name(&request.workload, &request.workload_uid);
+        match &request.action {
+            Action::CreateTrial { values, deadline } => self.create_trial(&request.workload, values, *deadline).await,
+            Action::DeleteReplacement(pod) => self.delete_pod(&request.workload, &pod.name, Some(&pod.uid.0)).await,
+            Action::GetTrial | Action::DeleteTrial => {
+                let pod =
+                    get(&self.read, core_api(&request.workload, "pods").get(&name, &GetParams::default())).await?;
+                // A pod that merely has the same name is never deleted.
+                match pod.filter(|pod| pod["metadata"]["labels"][TRIAL] == *request.workload_uid) {
+                    None => Ok(Response::NotFound),
+                    Some(pod) if pod["metadata"]["deletionTimestamp"].is_string() => Ok(Response::Terminating),
+                    Some(pod) if request.action == Action::GetTrial => self.pod_response(&pod),
+                    Some(pod) => self.delete_pod(&request.workload, &name, pod["metadata"]["uid"].as_str()).await,
+                }
+            }
+        }
+    }
+
+    async fn create_trial(
+        &self,
+        workload: &WorkloadRef,
+        values: &ContainerResources,
+        deadline: Duration,
+    ) -> kube::Result<Response> {
+        // Checked again, because `resume` has no preflight.
+        let context = self.read_trial_context(workload).await?;
+        if let Some(refusal) = context.refusal(workload, values) {
+            return Ok(Response::Rejected(refusal.sentence));
+        }
+        let Some(pod) = manifest(workload, &context.workload, values, deadline) else {
+            return Ok(Response::Rejected(format!("cannot parse the pod template of {workload}")));
+        };
+        let create = |dry_run| {
+            let params = PostParams { dry_run, field_manager: Some(self.field_manager.clone()) };
+            ask(&self.write, core_api(workload, "pods").create(&params, pod.to_string().into_bytes()))
+        };
+        if let Some(gate) = load_balancer_gate(&create(true).await?) {
+            return Ok(Response::Rejected(format!(
+                "a load balancer would send traffic to the trial pod (readiness gate {gate}); use --verify-startup=replace"
+            )));
+        }
+        match create(false).await {
+            Ok(pod) => self.pod_response(&pod),
+            Err(error) => Ok(error_response(&error, Response::Lost)),
+        }
+    }
+
+    async fn delete_pod(&self, workload: &WorkloadRef, name: &str, uid: Option<&str>) -> kube::Result<Response> {
+        let preconditions = Some(Preconditions { uid: uid.map(str::to_owned), resource_version: None });
+        let params = DeleteParams { preconditions, ..DeleteParams::default() };
+        let deleted = get(&self.write, core_api(workload, "pods").delete(name, &params)).await?;
+        Ok(deleted.map_or(Response::NotFound, |_| Response::Terminating))
+    }
+
+    fn pod_response(&self, pod: &Value) -> kube::Result<Response> {
+        let condition = |kind: &str, status: &str, field: &str| {
+            let found = pod["status"]["conditions"]
+                .as_array()?
+                .iter()
+                .find(|one| one["type"] == kind && one["status"] == status);
+            found?[field].as_str().map(explain::one_line)
+        };
+        let reason = pod["status"]["reason"].as_str().map(str::to_owned);
+        if let Some(reason) = reason.or_else(|| condition("DisruptionTarget", "True", "reason")) {
+            return Ok(Response::Disrupted(reason));
+        }
+        let unschedulable = condition("PodScheduled", "False", "message");
+        let view = pod_view(&SeenPod::deserialize(pod).map_err(kube::Error::SerdeError)?, &self.names);
+        Ok(view.map_or(Response::NotFound, |pod| Response::Found { pod: Box::new(pod), unschedulable }))
+    }
+}
+
+/// `unknown` builds the response for a request that may have taken effect.
+fn error_response(error: &kube::Error, unknown: fn(String) -> Response) -> Response {
+    let message = explain::explain(error);
+    let kube::Error::Api(status) = error else { return unknown(message) };
+    match Meaning::of(status) {
+        Meaning::Lost => unknown(message),
+        Meaning::Conflict | Meaning::Busy | Meaning::WebhookSilent => Response::Retry(message),
+        Meaning::NoRight
+        | Meaning::Denied
+        | Meaning::Invalid
+        | Meaning::TooLarge
+        | Meaning::NamespaceEnds
+        | Meaning::Gone => Response::Rejected(message),
+    }
+}

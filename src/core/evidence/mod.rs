@@ -1,0 +1,95 @@
+//! The evidence for a run's values: which checks passed, and whether the pods are still healthy.
+
+pub mod preflight;
+pub mod recheck;
+
+use serde::Serialize;
+
+use super::analysis::look::Outcome;
+use super::analysis::verdict::Verdict;
+use super::journal::{RunSummary, StepRecord};
+use super::rollout::cause::Cause;
+use super::startup::StartupCheck;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum CheckResult {
+    Passed,
+    Failed,
+    /// Not requested, not finished, skipped or inconclusive.
+    #[default]
+    NotChecked,
+}
+
+/// The list that the result, `status`, the report and the commit message share.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Checks {
+    pub resize_applied: CheckResult,
+    pub readiness: CheckResult,
+    pub metrics: CheckResult,
+    pub startup: CheckResult,
+}
+
+impl Checks {
+    pub fn of(run: &RunSummary) -> Self {
+        let passed_if = |holds: bool| if holds { CheckResult::Passed } else { CheckResult::NotChecked };
+        let is_complete = run.validated_at().is_some();
+        let mut checks = Self {
+            resize_applied: passed_if(is_complete),
+            readiness: passed_if(is_complete),
+            metrics: passed_if(is_complete && metrics_passed(&run.steps)),
+            startup: passed_if(run.startup == Some(StartupCheck::Passed)),
+        };
+        match run.ending.cause() {
+            Some(
+                Cause::Infeasible { .. }
+                | Cause::DeferredTooLong { .. }
+                | Cause::NotReplaced { .. }
+                | Cause::ResizeFailed { .. }
+                | Cause::Refused { .. }
+                | Cause::NamespaceLimit { .. }
+                | Cause::ResizeTimeout { .. }
+                | Cause::Diverged { .. },
+            ) => checks.resize_applied = CheckResult::Failed,
+            Some(Cause::NotReady { .. } | Cause::Unhealthy { .. }) => checks.readiness = CheckResult::Failed,
+            Some(Cause::Analysis { .. }) => checks.metrics = CheckResult::Failed,
+            Some(Cause::StartupFailed(_)) => checks.startup = CheckResult::Failed,
+            Some(
+                Cause::NotSent { .. }
+                | Cause::Inconclusive { .. }
+                | Cause::StartupInconclusive { .. }
+                | Cause::NothingLeft { .. }
+                | Cause::Displaces { .. }
+                | Cause::WorkloadGone { .. }
+                | Cause::Asked { .. },
+            )
+            | None => {}
+        }
+        checks
+    }
+
+    /// Readiness no longer counts as passed once pods crash at the values.
+    pub fn rechecked(self, unhealthy: &[recheck::UnhealthyPod]) -> Self {
+        if unhealthy.is_empty() { self } else { Self { readiness: CheckResult::Failed, ..self } }
+    }
+}
+
+/// In every step that added pods, the last measurement of each evaluator passed or did not apply, and at least one passed.
+fn metrics_passed(steps: &[StepRecord]) -> bool {
+    let mut pods = 0;
+    let mut measured = steps
+        .iter()
+        .filter(|step| std::mem::replace(&mut pods, step.pods) < step.pods || !step.looks.is_empty())
+        .peekable();
+    measured.peek().is_some()
+        && measured.all(|step| {
+            let last = step
+                .looks
+                .iter()
+                .map(|look| (&look.evaluator, &look.outcome))
+                .collect::<std::collections::BTreeMap<_, _>>();
+            last.values().all(|outcome| matches!(outcome, Outcome::Judged(Verdict::Pass | Verdict::Skipped)))
+                && last.values().any(|outcome| matches!(outcome, Outcome::Judged(Verdict::Pass)))
+        })
+}

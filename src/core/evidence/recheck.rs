@@ -1,0 +1,139 @@
+//! The health recheck: pods that were OOM-killed or are crash-looping at values that a run has validated.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::core::admission::can_roll_back;
+use crate::core::journal::{Record, RunSummary};
+use crate::core::objection::Objection;
+use crate::core::pod::{ContainerState, ContainerView, PodView};
+use crate::core::resources::{ContainerResources, Key};
+use crate::core::status::command;
+use crate::core::time::elapsed;
+use crate::core::workload::WorkloadRef;
+
+/// A crash-looping container runs between its crashes. It counts as recovered after running this long.
+const STABLE_AFTER: Duration = Duration::from_mins(1);
+/// Pods named in a message.
+const NAMED: usize = 5;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct UnhealthyPod {
+    pub pod: Box<str>,
+    pub container: String,
+    /// `OOMKilled` or `CrashLoopBackOff`.
+    pub reason: &'static str,
+}
+
+/// Rechecks every pod that has `values`, including pods created after the run. `runs` is oldest first.
+pub fn unhealthy_pods<'a>(
+    runs: &[RunSummary],
+    values: &ContainerResources,
+    pods: impl Iterator<Item = &'a PodView>,
+    now: Timestamp,
+) -> Vec<UnhealthyPod> {
+    let periods = values.iter().map(|(name, values)| (name, values, Period::of(runs, name))).collect::<Vec<_>>();
+    let recheck = |pod: &PodView| {
+        periods.iter().find_map(|(name, values, period)| {
+            let container = pod
+                .containers
+                .get(name.as_str())
+                .filter(|container| values.changes_from(&container.desired).is_empty())?;
+            Some(UnhealthyPod {
+                pod: pod.name.clone(),
+                container: (*name).clone(),
+                reason: problem(container, period, now)?,
+            })
+        })
+    };
+    let mut found = pods.filter(|pod| !pod.terminating).filter_map(recheck).collect::<Vec<_>>();
+    found.sort_by(|a, b| a.pod.cmp(&b.pod));
+    found
+}
+
+/// The recheck of the last validated run, for commands that only display it.
+pub fn since_validation<'a>(
+    record: &Record,
+    pods: impl Iterator<Item = &'a PodView>,
+    now: Timestamp,
+) -> Vec<UnhealthyPod> {
+    record
+        .validated()
+        .map(|run| unhealthy_pods(&record.summaries(now), &run.started.target, pods, now))
+        .unwrap_or_default()
+}
+
+fn problem(container: &ContainerView, period: &Period, now: Timestamp) -> Option<&'static str> {
+    let end = container.last_termination().filter(|end| end.finished_at.is_none_or(|at| period.contains(at)))?;
+    let crashed_again = container.restart_count >= 2 && end.exit_code != 0;
+    let is_looping = match &container.state {
+        ContainerState::Waiting { reason } => &**reason == "CrashLoopBackOff" || crashed_again,
+        ContainerState::Terminated(_) => container.restart_count >= 1 && end.exit_code != 0,
+        ContainerState::Running { since, ready } => {
+            crashed_again && (!ready || since.is_some_and(|since| elapsed(since, now) < STABLE_AFTER))
+        }
+        ContainerState::Unknown => false,
+    };
+    if end.is_oom_kill() { Some("OOMKilled") } else { is_looping.then_some("CrashLoopBackOff") }
+}
+
+/// When a container had its current values, in whole seconds like pod status.
+struct Period {
+    since: i64,
+    /// Runs that tried other values and were rolled back.
+    except: Vec<std::ops::RangeInclusive<i64>>,
+}
+
+impl Period {
+    fn of(runs: &[RunSummary], container: &str) -> Self {
+        let changes = |run: &RunSummary, keys: &[Key]| {
+            let value = |blocks: &ContainerResources, key: Key| blocks.get(container)?.get(key);
+            let differs = |key: &Key| {
+                value(&run.started.target, *key)
+                    .is_some_and(|new| run.before.iter().any(|(old, _)| value(old, *key) != Some(new)))
+            };
+            keys.iter().any(differs)
+        };
+        let kept = || runs.iter().filter(|run| run.ending.cause().is_none());
+        // A later run that leaves the memory limit alone does not clear an OOM kill at that limit.
+        let first = kept().rfind(|run| changes(run, &[Key::LimitsMemory]));
+        let first = first.or_else(|| kept().rfind(|run| changes(run, &Key::ALL))).or(runs.first());
+        let rolled_back = runs.iter().filter(|run| run.ending.cause().is_some() && changes(run, &Key::ALL));
+        Self {
+            since: first.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
+            except: rolled_back.map(|run| run.at.as_second()..=run.ended.as_second()).collect(),
+        }
+    }
+
+    fn contains(&self, at: Timestamp) -> bool {
+        at.as_second() >= self.since && !self.except.iter().any(|run| run.contains(&at.as_second()))
+    }
+}
+
+/// `2 pods have crashed at the validated values: web-1 (OOMKilled), web-2 (OOMKilled)`; `None` if there are none.
+pub fn describe(pods: &[UnhealthyPod]) -> Option<String> {
+    let count = match pods.len() {
+        0 => return None,
+        1 => "1 pod has".to_owned(),
+        count => format!("{count} pods have"),
+    };
+    let mut names = pods.iter().take(NAMED).map(|pod| format!("{} ({})", pod.pod, pod.reason)).collect::<Vec<_>>();
+    names.extend((pods.len() > NAMED).then(|| format!("and {} more", pods.len() - NAMED)));
+    Some(format!("{count} crashed at the validated values: {}", names.join(", ")))
+}
+
+/// Refuses to make the values permanent.
+pub fn refusal(workload: &WorkloadRef, record: &Record, pods: &[UnhealthyPod]) -> Option<Objection> {
+    let undo = if record.run.as_ref().is_some_and(can_roll_back) {
+        format!("to restore the old values: {}", command("rollback", workload))
+    } else {
+        format!("roll out higher values; the earlier ones are in: {}", command("history", workload))
+    };
+    Some(
+        Objection::new(format!("{workload}: {}", describe(pods)?))
+            .hint(undo)
+            .hint("if the values are not the cause, pass --allow-unhealthy"),
+    )
+}

@@ -1,0 +1,31 @@
+//! The health recheck right before a run makes its values permanent. Hours may have passed at a prompt or before a `resume`.
+
+use super::observation::Observation;
+use super::outcome::{Ending, Stop};
+use super::step::{Out, Rollout, Work, warning};
+use crate::core::adopt::Progress;
+use crate::core::evidence::recheck::{describe, unhealthy_pods};
+
+impl Rollout {
+    /// Ends or stops the run if pods have crashed at its values. A template change that has begun is always completed.
+    pub(super) fn refuse_unhealthy(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
+        let started = &self.run.started;
+        let has_begun = self.work != Work::On || matches!(self.run.adoption, Some(Progress::Begun(_)));
+        if has_begun || started.policy.allow_unhealthy {
+            return false;
+        }
+        let mut runs = self.history.clone();
+        runs.push(self.run.summary(started.run, observation.now));
+        let pods = unhealthy_pods(&runs, &started.target, observation.pods.values(), observation.now);
+        let Some(message) = describe(&pods) else { return false };
+        if self.run.adoption.is_some() {
+            out.events.push(warning(format!("not adopted: {message}; `adopt --allow-unhealthy` overrides this")));
+            self.adopting.stop = Some(Stop::Refused { message });
+            self.end(Ending::ValidatedWithoutPersistence, observation.now, out);
+        } else {
+            // An interrupted process may have installed a policy, so the run stays open for `rollback` or `abort`.
+            self.stop(Stop::Refused { message }, observation);
+        }
+        true
+    }
+}

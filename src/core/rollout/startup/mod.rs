@@ -1,0 +1,163 @@
+//! Runs the startup check within a rollout. While a check is in progress, the run's stage does not advance.
+
+mod replace;
+mod trial;
+
+use std::time::Duration;
+
+use super::cause::Cause;
+use super::event::{Event, Level};
+use super::observation::{Observation, WorkloadSighting};
+use super::outcome::Ending;
+use super::step::{Out, Rollout, warning};
+use super::waiting::{WaitReason, WaitingOn};
+use crate::core::adopt::Progress;
+use crate::core::journal::{Entry, Stage};
+use crate::core::pod::PodView;
+use crate::core::resources::{ContainerResources, carries, common, words};
+use crate::core::startup::monitor::Monitor;
+use crate::core::startup::trial::{Action, Request, Response, pod_name};
+use crate::core::startup::{StartupCheck, StartupMode};
+use crate::core::time::Steady;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The in-memory state of the check. A resumed run starts its current phase over.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StartupState {
+    /// At most one request is in flight.
+    in_flight: bool,
+    /// The last request, and when it was sent.
+    last_request: Option<(Action, Steady)>,
+    response: Option<Response>,
+    /// Until then, a create that got no response may still take effect.
+    lost_create_until: Option<Steady>,
+    phase: PhaseState,
+}
+
+/// Reset whenever the check enters a new phase.
+#[derive(Clone, Debug, Default)]
+struct PhaseState {
+    since: Option<Steady>,
+    monitor: Option<Monitor>,
+    /// This phase has issued its one create, eviction or deletion.
+    has_acted: bool,
+}
+
+impl StartupState {
+    pub(super) fn receive(&mut self, observation: &Observation<'_>) {
+        let Some(response) = &observation.startup else { return };
+        if let Response::Lost(_) = response {
+            self.lost_create_until = Some(observation.steady + super::pod::SERVER_FORGETS);
+        }
+        (self.in_flight, self.response) = (false, Some(response.clone()));
+    }
+
+    pub(super) fn reset_phase(&mut self) {
+        self.phase = PhaseState::default();
+    }
+
+    fn timed_out(&mut self, timeout: Duration, observation: &Observation<'_>, out: &mut Out) -> bool {
+        out.limits.over(*self.phase.since.get_or_insert(observation.steady), timeout)
+    }
+
+    fn monitor(&mut self, pod: &PodView, now: Steady) -> &mut Monitor {
+        self.phase.monitor.take_if(|monitor| monitor.uid != pod.uid);
+        self.phase.monitor.get_or_insert_with(|| Monitor::new(pod, now))
+    }
+}
+
+impl Rollout {
+    /// Advances the check and returns whether anything changed, or `None` if the check does not block the run.
+    pub(super) fn advance_startup(&mut self, observation: &Observation<'_>, out: &mut Out) -> Option<bool> {
+        let is_present = matches!(observation.workload, WorkloadSighting::Present(_));
+        let check = self.run.startup.clone().filter(|_| is_present && !self.run.is_rolling_back());
+        // `adopt --verify-startup` for values that are in the template already.
+        let is_adopted = matches!(self.run.adoption, Some(Progress::Over(_)));
+        match check {
+            Some(StartupCheck::Pending { mode: StartupMode::Pod }) => {
+                return Some(self.run_trial(None, observation, out));
+            }
+            Some(StartupCheck::Control(failure)) => return Some(self.run_trial(Some(failure), observation, out)),
+            _ if self.run.has_trial_pod => return Some(self.delete_trial(observation, out)),
+            Some(StartupCheck::Replacing(replacement)) => {
+                return Some(self.watch_replacement(&replacement, observation, out));
+            }
+            Some(StartupCheck::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
+            // `adopt` has changed nothing, and the pods keep their validated values.
+            Some(StartupCheck::Inconclusive { message }) if matches!(self.run.stage, Stage::Persisting { .. }) => {
+                out.events.push(warning(Cause::StartupInconclusive { message }.to_string()));
+                self.end(
+                    if is_adopted { Ending::Persisted } else { Ending::ValidatedWithoutPersistence },
+                    observation.now,
+                    out,
+                );
+            }
+            Some(StartupCheck::Inconclusive { message }) => {
+                self.roll_back(Cause::StartupInconclusive { message }, observation, out)
+            }
+            Some(StartupCheck::Pending { .. } | StartupCheck::Passed) if is_adopted => {
+                self.finish_adoption(observation, out)
+            }
+            Some(StartupCheck::Pending { .. } | StartupCheck::Passed) | None => return None,
+        }
+        Some(true)
+    }
+
+    fn enter_phase(&mut self, check: StartupCheck, observation: &Observation<'_>, out: &mut Out) {
+        self.startup.reset_phase();
+        self.record(out, Entry::Startup { check }, observation.now);
+    }
+
+    /// Sends a request. The same one is repeated at most once per poll interval.
+    fn request(&mut self, action: Action, observation: &Observation<'_>, out: &mut Out) {
+        let last = self.startup.last_request.as_ref();
+        if self.startup.in_flight
+            || last.is_some_and(|(last, at)| *last == action && !out.limits.over(*at, POLL_INTERVAL))
+        {
+            return;
+        }
+        self.startup.in_flight = true;
+        self.startup.last_request = Some((action.clone(), observation.steady));
+        out.startup = Some(Request {
+            workload: self.workload.clone(),
+            workload_uid: self.run.started.workload_uid.clone(),
+            action,
+        });
+    }
+
+    fn trial_pod_name(&self) -> String {
+        pod_name(&self.workload, &self.run.started.workload_uid)
+    }
+
+    pub(super) fn startup_wait(&self, observation: &Observation<'_>) -> Option<WaitingOn> {
+        let pod = || self.trial_pod_name().into();
+        let is_rolling_back = self.run.is_rolling_back();
+        let reason = match &self.run.startup {
+            Some(StartupCheck::Pending { mode: StartupMode::Pod } | StartupCheck::Control(_)) if !is_rolling_back => {
+                WaitReason::Startup { pod: pod() }
+            }
+            _ if self.run.has_trial_pod => WaitReason::TrialDeletion { pod: pod() },
+            Some(StartupCheck::Replacing(replacement)) if self.sum.open == 0 => {
+                match replace::new_pods(replacement, observation).first() {
+                    Some(pod) => WaitReason::Startup { pod: pod.name.clone() },
+                    None => WaitReason::Replacement { pod: replacement.pod.clone() },
+                }
+            }
+            Some(_) | None => return None,
+        };
+        let since = self.startup.phase.since.map_or(self.run.last_entry_at, |since| observation.wall(since));
+        Some(WaitingOn { reason, since, until: None })
+    }
+}
+
+/// A pod that was created with other values, as by a mutating webhook, says nothing about these.
+fn wrong_values(pod: &PodView, values: &ContainerResources) -> Option<String> {
+    let actual = pod.desired_of(values.keys());
+    (!carries(&actual, values))
+        .then(|| format!("pod {} was created with other values ({})", pod.name, words(&common(&actual, values))))
+}
+
+fn notice(message: &str) -> Event {
+    Event::Notice { level: Level::Info, message: format!("startup check: {message}") }
+}

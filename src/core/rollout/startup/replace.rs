@@ -1,0 +1,212 @@
+//! `--verify-startup=replace`: evicts one pod after the adoption and watches its replacement. Unless that starts, the run is rolled back.
+
+use super::{notice, wrong_values};
+use crate::core::eviction::objects::Target;
+use crate::core::journal::{Entry, TakenPod};
+use crate::core::pod::PodView;
+use crate::core::resources::carries;
+use crate::core::rollout::cause::Cause;
+use crate::core::rollout::observation::{Observation, WorkloadSighting};
+use crate::core::rollout::outcome::Ending;
+use crate::core::rollout::pod::Stand;
+use crate::core::rollout::result::current_template;
+use crate::core::rollout::step::{Out, Rollout, warning};
+use crate::core::selection::stable_order;
+use crate::core::startup::monitor::Verdict;
+use crate::core::startup::trial::{Action, Response};
+use crate::core::startup::{Replacement, StartupCheck, StartupFailure, StartupMode};
+use crate::core::{health, resize};
+
+/// The pods created since the check began, oldest first. The first one is the replacement.
+pub(super) fn new_pods<'a>(replacement: &Replacement, observation: &Observation<'a>) -> Vec<&'a PodView> {
+    let mut pods = observation
+        .pods
+        .values()
+        .filter(|pod| replacement.is_new(pod) && resize::gone(pod).is_none())
+        .collect::<Vec<_>>();
+    pods.sort_by_key(|pod| pod.created_at);
+    pods
+}
+
+fn target(pod: &PodView) -> Target {
+    Target { name: pod.name.clone(), uid: pod.uid.clone() }
+}
+
+impl Rollout {
+    /// The template has the values: ends the run, unless a pod has to be replaced first.
+    pub(in crate::core::rollout) fn finish_adoption(&mut self, observation: &Observation<'_>, out: &mut Out) {
+        if self.run.startup != Some(StartupCheck::Pending { mode: StartupMode::Replace }) {
+            return self.end(Ending::Persisted, observation.now, out);
+        }
+        // A signal that was deferred while the workload was paused.
+        if let Some(stop) = self.adopting.stop.take() {
+            return self.stop(stop, observation);
+        }
+        let running = observation.pods.values().filter(|pod| resize::gone(pod).is_none()).map(|pod| &pod.uid);
+        let order = stable_order(&self.run.started.workload_uid, running);
+        // Evicting a pod that is not ready costs no availability.
+        let Some(pod) = order.iter().map(|uid| &observation.pods[uid]).min_by_key(|pod| pod.is_ready()) else {
+            let message = "the workload has no pod to replace".to_owned();
+            return self.roll_back(Cause::StartupInconclusive { message }, observation, out);
+        };
+        self.enter_phase(StartupCheck::Replacing(Replacement::new(pod, observation.pods.values())), observation, out);
+    }
+
+    pub(super) fn watch_replacement(
+        &mut self,
+        replacement: &Replacement,
+        observation: &Observation<'_>,
+        out: &mut Out,
+    ) -> bool {
+        let policy = self.run.started.policy.clone();
+        let timed_out = self.startup.timed_out(policy.deferred_timeout.max(policy.resize_timeout), observation, out);
+        let old = observation.pods.get(&replacement.uid).filter(|pod| resize::gone(pod).is_none());
+        let verdict = match (new_pods(replacement, observation).first(), old) {
+            (Some(pod), _) => wrong_values(pod, &self.run.started.target).map(Verdict::Blocked).or_else(|| {
+                self.startup.monitor(pod, observation.steady).observe(pod, &policy, observation.steady, &mut out.limits)
+            }),
+            (None, Some(old)) if !self.startup.phase.has_acted => {
+                self.startup.phase.has_acted = true;
+                out.events.push(notice(&format!("evicting pod {}", old.name)));
+                out.evictions.push(target(old));
+                None
+            }
+            (None, Some(old)) => {
+                timed_out.then(|| Verdict::Blocked(format!("pod {} could not be evicted in time", old.name)))
+            }
+            (None, None) => timed_out
+                .then(|| Verdict::Blocked(format!("no replacement for pod {} was created in time", replacement.pod))),
+        };
+        match verdict {
+            None => return false,
+            Some(Verdict::Started) => {
+                out.events.push(notice("passed: the replacement pod started and stayed ready"));
+                self.enter_phase(StartupCheck::Passed, observation, out);
+                self.end(Ending::Persisted, observation.now, out);
+            }
+            Some(Verdict::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
+            Some(Verdict::Blocked(message)) => self.roll_back(Cause::StartupInconclusive { message }, observation, out),
+        }
+        true
+    }
+
+    /// The part of a rollback that restores the replacement, after the template. Returns whether anything changed, or `None` when done.
+    /// `keeps`: the run was aborted, so nothing is resized.
+    pub(in crate::core::rollout) fn restore_replacement(
+        &mut self,
+        cause: &Cause,
+        keeps: bool,
+        observation: &Observation<'_>,
+        out: &mut Out,
+    ) -> Option<bool> {
+        let (Some(StartupCheck::Replacing(replacement)), WorkloadSighting::Present(_)) =
+            (&self.run.startup, observation.workload)
+        else {
+            return None;
+        };
+        let pods = new_pods(replacement, observation);
+        if !keeps {
+            self.resize_back(&pods, observation, out);
+        }
+        let pod = pods.first().copied();
+        if pod.is_some_and(|pod| self.recreate(pod, observation, out)) {
+            return Some(false);
+        }
+        let Cause::StartupFailed(failure) = cause else { return None };
+        let Some(check) = self.attribute(failure, pod, observation, out) else { return Some(false) };
+        if let StartupCheck::Inconclusive { message } = &check {
+            let cause = Cause::StartupInconclusive { message: message.clone() };
+            self.record(out, Entry::RollbackStarted { cause, keeps }, observation.now);
+        } else {
+            out.entries.push(Entry::Denied { revision: self.run.started.revision.clone(), cause: cause.clone() });
+        }
+        self.enter_phase(check, observation, out);
+        Some(true)
+    }
+
+    fn has_new_values(&self, pod: &PodView) -> bool {
+        wrong_values(pod, &self.run.started.target).is_none()
+    }
+
+    /// Adds pods that were created with the new values to the rollback. Under GitOps, the template keeps creating such pods.
+    fn resize_back(&mut self, pods: &[&PodView], observation: &Observation<'_>, out: &mut Out) {
+        let pods = pods.iter().filter(|pod| !self.run.intents.contains_key(&pod.uid) && self.has_new_values(pod));
+        let pods = pods
+            .map(|pod| TakenPod {
+                uid: pod.uid.clone(),
+                name: pod.name.clone(),
+                baseline: 0,
+                restarts: health::restarts(pod),
+            })
+            .collect::<Vec<_>>();
+        if pods.is_empty() {
+            return;
+        }
+        let Some(baseline) = self.run.baseline_blocks().into_iter().next() else { return };
+        let uids = pods.iter().map(|pod| pod.uid.clone()).collect();
+        let step = self.run.started.policy.steps.shares().len() - 1;
+        self.record(out, Entry::Taken { step, wanted: pods.len(), blocks: vec![baseline], pods }, observation.now);
+        self.look_at(uids, observation, out);
+    }
+
+    /// Deletes a replacement that is down, if the template is restored. Unlike a resize, this skips the crash loop backoff and works on
+    /// every Kubernetes version. Returns whether the deletion is in progress.
+    fn recreate(&mut self, pod: &PodView, observation: &Observation<'_>, out: &mut Out) -> bool {
+        if let Some(Response::Rejected(error)) = self.startup.response.take() {
+            out.events.push(warning(format!("cannot delete pod {}: {error}", pod.name)));
+            self.startup.last_request = None;
+        }
+        let action = Action::DeleteReplacement(target(pod));
+        if !self.startup.phase.has_acted {
+            let was_affected = self.run.intents.contains_key(&pod.uid) || self.has_new_values(pod);
+            if !was_affected
+                || pod.is_ready()
+                || carries(&current_template(self, observation), &self.run.started.target)
+            {
+                return false;
+            }
+            self.startup.phase.has_acted = true;
+            out.events.push(notice(&format!("deleting pod {}, so that it is recreated with the old values", pod.name)));
+        } else if self.startup.last_request.as_ref().is_none_or(|(last, _)| *last != action) {
+            return false;
+        }
+        self.request(action, observation, out);
+        !self.startup.timed_out(self.run.started.policy.resize_timeout, observation, out)
+    }
+
+    /// Whether the values caused the failure. The restored replacement is the control.
+    fn attribute(
+        &mut self,
+        failure: &StartupFailure,
+        pod: Option<&PodView>,
+        observation: &Observation<'_>,
+        out: &mut Out,
+    ) -> Option<StartupCheck> {
+        let (policy, now) = (self.run.started.policy.clone(), observation.steady);
+        let Some(pod) = pod else {
+            let timed_out = self.startup.timed_out(policy.resize_timeout, observation, out);
+            return timed_out.then(|| StartupCheck::control_failed(failure, "it was not created in time"));
+        };
+        let is_resized = self.run.intents.contains_key(&pod.uid);
+        let monitor = self.startup.monitor(pod, now);
+        let verdict = if is_resized {
+            monitor.observe_readiness(pod, &policy, now, &mut out.limits)
+        } else {
+            monitor.observe(pod, &policy, now, &mut out.limits)
+        };
+        let problem = match verdict? {
+            Verdict::Started => return Some(StartupCheck::Failed(failure.clone())),
+            Verdict::Failed(control) => control.to_string(),
+            Verdict::Blocked(message) => message,
+        };
+        if let Some(state) = self.pods.get_mut(&pod.uid).filter(|_| is_resized) {
+            state.stand = Stand::Kept("still down after the resize; delete it once the template is reverted".into());
+        }
+        // A kubelet may keep the old memory limit of a crash-looping pod (docs/resize.md), so such a pod is no control.
+        Some(if is_resized && failure.is_oom_kill() {
+            StartupCheck::Failed(failure.clone())
+        } else {
+            StartupCheck::control_failed(failure, &problem)
+        })
+    }
+}

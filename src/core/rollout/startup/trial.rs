@@ -1,0 +1,196 @@
+//! `--verify-startup=pod`: creates the trial pod, polls it until there is a verdict, and deletes it.
+
+use std::time::Duration;
+
+use super::{notice, wrong_values};
+use crate::core::adopt::Progress;
+use crate::core::journal::{Entry, Stage};
+use crate::core::persist::{proven, with_earlier};
+use crate::core::resources::{ContainerResources, Key, carries};
+use crate::core::rollout::observation::Observation;
+use crate::core::rollout::outcome::Stop;
+use crate::core::rollout::result::current_template;
+use crate::core::rollout::step::{Out, Rollout, warning};
+use crate::core::startup::monitor::{Verdict, max_duration};
+use crate::core::startup::trial::{Action, Response};
+use crate::core::startup::{StartupCheck, StartupFailure};
+use crate::core::time::{Steady, after, elapsed};
+
+/// Added to `activeDeadlineSeconds`, so that the verdict comes before the kubelet stops the pod.
+const DEADLINE_MARGIN: Duration = Duration::from_secs(30);
+/// How long an interrupted process tries to delete the trial pod before it leaves that to `resume` or `abort`.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Rollout {
+    /// Runs the trial pod or, after its `failure`, the control pod.
+    pub(super) fn run_trial(
+        &mut self,
+        failure: Option<StartupFailure>,
+        observation: &Observation<'_>,
+        out: &mut Out,
+    ) -> bool {
+        if !self.run.has_trial_pod {
+            self.record(out, Entry::TrialPodRequested, observation.now);
+        }
+        let Some(verdict) = self.poll_trial(failure.is_some(), observation, out) else { return false };
+        let check = match (failure, verdict) {
+            (None, Verdict::Started) => {
+                out.events.push(notice("passed: the trial pod started and stayed ready"));
+                StartupCheck::Passed
+            }
+            (None, Verdict::Failed(failure)) => {
+                out.events.push(notice(&failure.to_string()));
+                StartupCheck::Control(failure)
+            }
+            (None, Verdict::Blocked(message)) => StartupCheck::Inconclusive { message },
+            (Some(failure), Verdict::Started) => StartupCheck::Failed(failure),
+            (Some(failure), Verdict::Failed(control)) => {
+                StartupCheck::control_failed(&failure, &format!("it {}", control.message))
+            }
+            (Some(failure), Verdict::Blocked(message)) => StartupCheck::control_failed(&failure, &message),
+        };
+        self.enter_phase(check, observation, out);
+        true
+    }
+
+    /// Each phase first deletes any earlier trial pod, so that the verdict is about a start that this process has watched.
+    fn poll_trial(&mut self, is_control: bool, observation: &Observation<'_>, out: &mut Out) -> Option<Verdict> {
+        let (policy, name) = (self.run.started.policy.clone(), self.trial_pod_name());
+        let timed_out = self.startup.timed_out(policy.resize_timeout, observation, out);
+        let is_created = self.startup.phase.monitor.is_some();
+        let blocked = |message| Some(Verdict::Blocked(message));
+        match self.startup.response.take() {
+            Some(Response::Found { pod, unschedulable }) => {
+                if let Some(message) = wrong_values(&pod, &self.run.started.target).filter(|_| !is_control) {
+                    return blocked(message);
+                }
+                let monitor = self.startup.monitor(&pod, observation.steady);
+                match (monitor.observe(&pod, &policy, observation.steady, &mut out.limits), unschedulable) {
+                    (Some(Verdict::Blocked(message)), Some(why)) => return blocked(format!("{message}: {why}")),
+                    (Some(verdict), _) => return Some(verdict),
+                    (None, _) => {}
+                }
+            }
+            Some(Response::Rejected(message)) => return blocked(message),
+            Some(Response::Disrupted(reason)) => return blocked(format!("pod {name} was stopped: {reason}")),
+            Some(Response::NotFound | Response::Terminating) if is_created => {
+                return blocked(format!("pod {name} was deleted"));
+            }
+            Some(Response::NotFound) => self.create_trial(is_control, observation, out),
+            Some(Response::Terminating) if timed_out => return blocked(format!("pod {name} is still terminating")),
+            Some(Response::Retry(message) | Response::Lost(message)) => {
+                if timed_out && !is_created || self.startup.timed_out(max_duration(&policy), observation, out) {
+                    return blocked(message);
+                }
+            }
+            Some(Response::Terminating) | None => {}
+        }
+        let action = if self.startup.phase.monitor.is_some() { Action::GetTrial } else { Action::DeleteTrial };
+        self.request(action, observation, out);
+        None
+    }
+
+    fn create_trial(&mut self, is_control: bool, observation: &Observation<'_>, out: &mut Out) {
+        let (values, which) = if is_control {
+            (self.control_values(observation), "old values, for comparison")
+        } else {
+            (self.trial_values(observation), "new values")
+        };
+        if !std::mem::replace(&mut self.startup.phase.has_acted, true) {
+            out.events.push(notice(&format!("starting trial pod {} with the {which}", self.trial_pod_name())));
+        }
+        let deadline = max_duration(&self.run.started.policy).saturating_add(DEADLINE_MARGIN);
+        self.request(Action::CreateTrial { values, deadline }, observation, out);
+    }
+
+    /// What a new pod would get after `adopt`: the recommendation, and what earlier runs left on the same containers.
+    fn trial_values(&self, observation: &Observation<'_>) -> ContainerResources {
+        let (target, template) = (&self.run.started.target, current_template(self, observation));
+        let live = observation
+            .pods
+            .values()
+            .filter(|pod| !pod.terminating)
+            .map(|pod| pod.desired_of(target.keys()))
+            .collect::<Vec<_>>();
+        let (mut values, resized) = (with_earlier(target, &live, &self.earlier), proven(target, &live));
+        for (name, block) in &mut values {
+            // Without a request, the API server would default it to the new limit.
+            let merged = template.get(name).copied().unwrap_or_default().overlaid(block);
+            for (request, _) in Key::PAIRS.into_iter().filter(|(request, _)| merged.get(*request).is_none()) {
+                block.set(request, resized[name].get(request));
+            }
+        }
+        values
+    }
+
+    /// The template as it is or, if that has the new values already, the pods' baseline.
+    fn control_values(&self, observation: &Observation<'_>) -> ContainerResources {
+        let is_adopted = carries(&current_template(self, observation), &self.run.started.target);
+        self.run.baseline_blocks().into_iter().next().filter(|_| is_adopted).unwrap_or_default()
+    }
+
+    /// Waits until the pod is gone, because it holds quota and node capacity that the resize may need.
+    pub(super) fn delete_trial(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
+        let timed_out = self.startup.timed_out(self.run.started.policy.resize_timeout, observation, out);
+        let may_appear = self.startup.lost_create_until.is_some_and(|until| !out.limits.reached(until));
+        // A response to an earlier create or get says nothing about the deletion.
+        match self.startup.response.take().filter(|_| self.is_deleting_trial()) {
+            Some(Response::NotFound) if !may_appear => {}
+            Some(Response::Terminating) if timed_out => {
+                out.events.push(warning(format!("trial pod {} is still terminating", self.trial_pod_name())));
+            }
+            Some(Response::Rejected(message)) => return self.stop_with_trial(&message, observation),
+            Some(Response::Retry(message)) if timed_out => return self.stop_with_trial(&message, observation),
+            Some(_) | None => {
+                self.request(Action::DeleteTrial, observation, out);
+                return false;
+            }
+        }
+        self.startup.reset_phase();
+        self.record(out, Entry::TrialPodDeleted, observation.now);
+        self.restart_hold_timeout(observation, out);
+        true
+    }
+
+    fn stop_with_trial(&mut self, error: &str, observation: &Observation<'_>) -> bool {
+        self.stop(
+            Stop::Refused { message: format!("cannot delete trial pod {}: {error}", self.trial_pod_name()) },
+            observation,
+        );
+        false
+    }
+
+    /// The time of the check does not count against `adopt --hold-timeout`.
+    fn restart_hold_timeout(&mut self, observation: &Observation<'_>, out: &mut Out) {
+        if let (Stage::Persisting { since }, Some(Progress::Wanted { until: Some(until) })) =
+            (&self.run.stage, &self.run.adoption)
+        {
+            let until = Some(after(observation.now, elapsed(*since, *until)));
+            self.record(
+                out,
+                Entry::Adopt { until, allow_unhealthy: self.run.started.policy.allow_unhealthy },
+                observation.now,
+            );
+        }
+    }
+
+    const fn is_deleting_trial(&self) -> bool {
+        matches!(self.startup.last_request, Some((Action::DeleteTrial, _)))
+    }
+
+    /// Best-effort deletion by a process that has been stopping `since` then. Returns whether it may exit.
+    pub(in crate::core::rollout) fn delete_trial_on_stop(
+        &mut self,
+        since: Steady,
+        observation: &Observation<'_>,
+        out: &mut Out,
+    ) -> bool {
+        if !self.run.has_trial_pod || observation.blind.is_some() || out.limits.over(since, STOP_TIMEOUT) {
+            return true;
+        }
+        if !self.is_deleting_trial() {
+            self.request(Action::DeleteTrial, observation, out);
+        }
+        !self.startup.in_flight
+    }
+}

@@ -1,0 +1,183 @@
+//! Classifies a starting pod from its status: started, failed, or blocked by something other than its resources.
+
+use std::time::Duration;
+
+use humantime::format_duration;
+
+use super::StartupFailure;
+use crate::core::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodUid, PodView};
+use crate::core::policy::Policy;
+use crate::core::time::{Limits, Steady};
+
+/// Waiting reasons that CPU and memory cannot cause.
+const UNRELATED: [&str; 5] =
+    ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"];
+/// Long enough for the kubelet to retry a failed image pull twice.
+const UNRELATED_GRACE: Duration = Duration::from_secs(45);
+/// Minimum for `--min-ready`: a container without probes is ready at once, before it has allocated anything.
+const MIN_OBSERVATION: Duration = Duration::from_secs(5);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    Started,
+    /// The values may be the cause.
+    Failed(StartupFailure),
+    /// The containers never got to run, or were stopped from outside.
+    Blocked(String),
+}
+
+/// The timers of one starting pod.
+#[derive(Clone, Debug)]
+pub struct Monitor {
+    pub uid: PodUid,
+    first_seen: Steady,
+    running_since: Option<Steady>,
+    ready_since: Option<Steady>,
+    blocked_since: Option<Steady>,
+}
+
+/// How long the containers must stay ready.
+pub fn min_ready(policy: &Policy) -> Duration {
+    policy.min_ready.max(MIN_OBSERVATION)
+}
+
+/// The longest time until a verdict: one timeout for scheduling and the image pull, and one for becoming ready.
+pub fn max_duration(policy: &Policy) -> Duration {
+    policy.resize_timeout.saturating_mul(2).saturating_add(min_ready(policy))
+}
+
+impl Monitor {
+    pub fn new(pod: &PodView, now: Steady) -> Self {
+        Self { uid: pod.uid.clone(), first_seen: now, running_since: None, ready_since: None, blocked_since: None }
+    }
+
+    /// `None` while the pod is still starting.
+    pub fn observe(&mut self, pod: &PodView, policy: &Policy, now: Steady, limits: &mut Limits) -> Option<Verdict> {
+        if pod.terminating {
+            return Some(Verdict::Blocked(format!("pod {} was deleted", pod.name)));
+        }
+        let crashes = pod.containers.iter().filter_map(|(name, container)| Some(failure(pod, name, crash(container)?)));
+        // An OOM kill explains the exit of the other containers.
+        if let Some(failure) = crashes.min_by_key(|failure| !failure.is_oom_kill()) {
+            return Some(Verdict::Failed(failure));
+        }
+        if pod.phase == PodPhase::Failed {
+            return Some(Verdict::Blocked(format!("pod {} was rejected by its node", pod.name)));
+        }
+        self.observe_readiness(pod, policy, now, limits)
+    }
+
+    /// Like [`Self::observe`], but tolerates restarts: for a pod that is recovering from a crash loop.
+    pub fn observe_readiness(
+        &mut self,
+        pod: &PodView,
+        policy: &Policy,
+        now: Steady,
+        limits: &mut Limits,
+    ) -> Option<Verdict> {
+        let since = |timer: Option<Steady>, holds: bool| holds.then(|| timer.unwrap_or(now));
+        let long_running = || pod.containers.iter().filter(|(_, container)| container.role != ContainerRole::Init);
+        let unready = || {
+            long_running()
+                .filter(|(_, container)| !matches!(container.state, ContainerState::Running { ready: true, .. }))
+        };
+        let blocker = pod.containers.values().filter_map(waiting_reason).find(|reason| UNRELATED.contains(reason));
+        let has_run = |container: &ContainerView| {
+            matches!(container.state, ContainerState::Running { .. }) || container.last_end.is_some()
+        };
+
+        self.ready_since = since(self.ready_since, unready().next().is_none());
+        self.blocked_since = since(self.blocked_since, blocker.is_some());
+        if pod.phase == PodPhase::Running {
+            self.running_since.get_or_insert(now);
+        }
+
+        if let Some(ready) = self.ready_since {
+            return limits.over(ready, min_ready(policy)).then_some(Verdict::Started);
+        }
+        let is_blocked = self.blocked_since.is_some_and(|since| limits.over(since, UNRELATED_GRACE));
+        if !is_blocked && !limits.over(self.running_since.unwrap_or(self.first_seen), policy.resize_timeout) {
+            return None;
+        }
+        let timeout = format_duration(policy.resize_timeout);
+        Some(match (blocker, unready().find(|(_, container)| has_run(container))) {
+            (Some(reason), _) => Verdict::Blocked(format!("pod {} is in {reason}", pod.name)),
+            (None, Some((name, _))) => {
+                Verdict::Failed(failure(pod, name, format!("was not ready within {timeout} (--resize-timeout)")))
+            }
+            (None, None) if pod.node.is_none() => {
+                Verdict::Blocked(format!("pod {} was not scheduled within {timeout}", pod.name))
+            }
+            (None, None) => {
+                Verdict::Blocked(format!("the containers of pod {} were not started within {timeout}", pod.name))
+            }
+        })
+    }
+}
+
+fn failure(pod: &PodView, container: &str, message: String) -> StartupFailure {
+    StartupFailure { pod: pod.name.clone(), container: container.to_owned(), message }
+}
+
+fn waiting_reason(container: &ContainerView) -> Option<&str> {
+    if let ContainerState::Waiting { reason } = &container.state { Some(reason) } else { None }
+}
+
+/// How the container crashed, if it did. Even exit code 0 counts: a server exits cleanly when a failed probe stops it.
+fn crash(container: &ContainerView) -> Option<String> {
+    let end = container.last_termination()?;
+    match (end.is_oom_kill(), end.exit_code) {
+        (true, _) => Some("ran out of memory while starting (OOMKilled)".to_owned()),
+        (false, 0) if container.role == ContainerRole::Init => None,
+        (false, code @ (137 | 143)) => Some(format!(
+            "was killed while starting (exit code {code}), typically after a failed startup or liveness probe"
+        )),
+        (false, code) => Some(format!("exited with code {code} while starting")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::pod::ContainerEnd;
+    use crate::core::testing::pod;
+
+    fn running(ready: bool) -> ContainerState {
+        ContainerState::Running { since: None, ready }
+    }
+
+    fn waiting(reason: &str) -> ContainerState {
+        ContainerState::Waiting { reason: reason.into() }
+    }
+
+    fn exited(reason: &str, exit_code: i32) -> ContainerState {
+        ContainerState::Terminated(ContainerEnd { reason: reason.into(), exit_code, finished_at: None })
+    }
+
+    #[rstest]
+    #[case::ready(vec![(0, running(true))], 10, "Started")]
+    #[case::losing_readiness_restarts_the_timer(vec![(0, running(true)), (5, running(false)), (8, running(true))], 18, "Started")]
+    #[case::oom_kill_after_becoming_ready(vec![(0, running(true)), (9, exited("OOMKilled", 137))], 9, "OOMKilled")]
+    #[case::clean_exit(vec![(0, exited("Completed", 0))], 0, "exited with code 0")]
+    #[case::slow_pull_is_not_startup_time(vec![(0, waiting("ContainerCreating")), (200, running(false))], 500, "Failed")]
+    #[case::pull_error(vec![(0, waiting("ErrImagePull")), (9, waiting("ImagePullBackOff"))], 45, "Blocked")]
+    #[case::transient_pull_error(vec![(0, waiting("ErrImagePull")), (20, running(true))], 30, "Started")]
+    #[case::volume_never_mounts(vec![(0, waiting("ContainerCreating"))], 300, "Blocked")]
+    fn verdict_and_its_time(#[case] states: Vec<(u64, ContainerState)>, #[case] at: u64, #[case] expected: &str) {
+        let mut pod = pod(&[("app", "limits.memory=64Mi")]);
+        let mut monitor = Monitor::new(&pod, Steady::default());
+        let observe = |second: u64| {
+            let (_, state) = states.iter().rfind(|(from, _)| *from <= second).unwrap();
+            pod.phase =
+                if matches!(state, ContainerState::Waiting { .. }) { PodPhase::Pending } else { PodPhase::Running };
+            pod.containers.get_mut("app").unwrap().state = state.clone();
+            let now = Steady::after_start(Duration::from_secs(second));
+            Some((second, monitor.observe(&pod, &Policy::default(), now, &mut Limits::at(now))?))
+        };
+        let (second, verdict) = (0..1000).find_map(observe).unwrap();
+        assert_eq!(second, at);
+        assert!(format!("{verdict:?}").contains(expected), "{verdict:?}");
+    }
+}

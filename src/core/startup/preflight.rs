@@ -1,0 +1,238 @@
+//! Preflight rules of the startup check: when a mode is refused, and what the prompt says.
+
+use serde_json::Value;
+
+use super::{StartupMode, trial};
+use crate::core::objection::Objection;
+use crate::core::persist::Template;
+use crate::core::pod::PodView;
+use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::rollout::observation::Budget;
+use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+
+pub const NOT_TESTED: &str =
+    "startup was not tested with the lower limit; --verify-startup checks that a new pod can start with it";
+
+/// Inline volume types that only one node can mount read-write.
+const BLOCK_VOLUMES: [&str; 9] = [
+    "awsElasticBlockStore",
+    "azureDisk",
+    "cinder",
+    "fc",
+    "gcePersistentDisk",
+    "iscsi",
+    "portworxVolume",
+    "rbd",
+    "vsphereVolume",
+];
+
+/// The API objects that decide whether an extra pod is safe.
+#[derive(Clone, Debug, Default)]
+pub struct TrialContext {
+    pub workload: Value,
+    pub services: Vec<Value>,
+    pub claims: Vec<Value>,
+}
+
+fn volumes(workload: &Value) -> impl Iterator<Item = &Value> {
+    workload["spec"]["template"]["spec"]["volumes"].as_array().into_iter().flatten()
+}
+
+pub fn claim_names(workload: &Value) -> Vec<&str> {
+    volumes(workload).filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str()).collect()
+}
+
+impl TrialContext {
+    /// Why this workload must not, or cannot, run a trial pod with `values`.
+    pub fn refusal(&self, workload: &WorkloadRef, values: &ContainerResources) -> Option<Objection> {
+        let refuse = |reason: String| Objection::new(format!("cannot start a trial pod for {workload}: {reason}"));
+        let template = Template::of(&self.workload).unwrap_or_default();
+        if let Some(name) = values.keys().find(|name| template.get(name).is_none()) {
+            return Some(refuse(format!("container {name} is not in its pod template")).hint("omit --verify-startup"));
+        }
+        let reason = self.unsafe_kind(workload.kind).map(str::to_owned);
+        let reason = reason.or_else(|| self.exclusive_volume()).or_else(|| self.routing_service())?;
+        Some(refuse(reason).hint(if matches!(workload.kind, WorkloadKind::Job | WorkloadKind::ReplicaSet) {
+            "omit --verify-startup"
+        } else {
+            "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`"
+        }))
+    }
+
+    fn unsafe_kind(&self, kind: WorkloadKind) -> Option<&'static str> {
+        match kind {
+            WorkloadKind::StatefulSet => Some("each pod of a StatefulSet has its own identity and storage"),
+            WorkloadKind::DaemonSet => Some("a DaemonSet runs one pod per node"),
+            WorkloadKind::Job => Some("an extra pod would repeat the Job's work"),
+            WorkloadKind::ReplicaSet => Some("the ReplicaSet would adopt the pod and scale down"),
+            WorkloadKind::Deployment | WorkloadKind::Rollout => (self.workload["spec"]["strategy"]["type"]
+                == "Recreate")
+                .then_some("its strategy is Recreate, so it must not run an extra pod"),
+        }
+    }
+
+    fn exclusive_volume(&self) -> Option<String> {
+        let is_shared = |claim: &Value| {
+            let modes = claim["spec"]["accessModes"].as_array().map(Vec::as_slice).unwrap_or_default();
+            modes.contains(&"ReadWriteMany".into()) || modes == ["ReadOnlyMany"]
+        };
+        if let Some(claim) = self.claims.iter().find(|claim| !is_shared(claim)) {
+            return Some(format!(
+                "PersistentVolumeClaim {} is exclusive (not ReadWriteMany or ReadOnlyMany)",
+                claim["metadata"]["name"]
+            ));
+        }
+        let is_disk = |volume: &&Value| {
+            BLOCK_VOLUMES.iter().filter_map(|kind| volume.get(kind)).any(|disk| disk["readOnly"] != true)
+        };
+        volumes(&self.workload).find(is_disk).map(|volume| format!("volume {} is an exclusive disk", volume["name"]))
+    }
+
+    fn routing_service(&self) -> Option<String> {
+        let labels = trial::labels(&self.workload);
+        let routes = |service: &&Value| {
+            let selector = service["spec"]["selector"].as_object().filter(|selector| !selector.is_empty());
+            service["spec"]["publishNotReadyAddresses"] == true
+                && selector.is_some_and(|selector| selector.iter().all(|(key, value)| labels[key] == *value))
+        };
+        let name = &self.services.iter().find(routes)?["metadata"]["name"];
+        Some(format!("Service {name} sets publishNotReadyAddresses and would send traffic to it"))
+    }
+}
+
+pub fn replace_requires_adopt() -> Objection {
+    Objection::new(
+        "--verify-startup=replace requires --persist=adopt: the replacement pod is created from the template",
+    )
+    .hint("add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout")
+}
+
+/// Why no pod can be evicted now.
+pub fn replace_refusal(workload: &WorkloadRef, budget: &Budget) -> Option<Objection> {
+    match budget {
+        Budget::Limited { name, allowed: 0 } | Budget::Hopeless { name, .. } => Some(
+            Objection::new(format!("--verify-startup=replace evicts a pod of {workload}, but PodDisruptionBudget {name} allows no disruption"))
+                .hint(format!("scale up or relax the budget: kubectl get pdb {name} -n {}", workload.namespace)),
+        ),
+        // The eviction API enforces the budget in any case.
+        Budget::Limited { .. } | Budget::Unlimited | Budget::Unknown | Budget::Unreadable { .. } => None,
+    }
+}
+
+/// What the check will do, for `plan` and the prompt.
+pub const fn description(mode: StartupMode) -> &'static str {
+    match mode {
+        StartupMode::Pod => {
+            "a trial pod is started with the new values first; it runs the real program but receives no Service traffic"
+        }
+        StartupMode::Replace => {
+            "one pod is evicted once the template has the values; if its replacement does not start, the run is rolled back"
+        }
+    }
+}
+
+/// The risk that the user accepts with this mode, or without any.
+pub fn warning(
+    mode: Option<StartupMode>,
+    workload: &WorkloadView,
+    values: &ContainerResources,
+    pods: &[PodView],
+) -> Option<String> {
+    let pods = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
+    match mode {
+        None => {
+            let pod = pods.min_by_key(|pod| pod.created_at)?;
+            is_untested(values, &workload.template, &pod.desired_of(values.keys()), pod).then(|| NOT_TESTED.to_owned())
+        }
+        Some(StartupMode::Pod) => None,
+        Some(StartupMode::Replace) if workload.reference.kind == WorkloadKind::DaemonSet => {
+            Some("evicting a DaemonSet pod means downtime on its node until the replacement is ready".to_owned())
+        }
+        Some(StartupMode::Replace) => (pods.filter(|pod| pod.is_ready()).count() <= 1)
+            .then(|| "evicting the only ready pod means downtime until its replacement is ready".to_owned()),
+    }
+}
+
+/// Whether `values` lower a limit below the one that `pod` started with, without restarting the container. `template` and `baseline` are
+/// from before the change; the baseline supplies limits that a LimitRange added.
+pub fn is_untested(
+    values: &ContainerResources,
+    template: &ContainerResources,
+    baseline: &ContainerResources,
+    pod: &PodView,
+) -> bool {
+    values.iter().any(|(name, new)| {
+        let of = |blocks: &ContainerResources| blocks.get(name).copied().unwrap_or_default().without_empty_limits();
+        let started: Resources = of(baseline).overlaid(&of(template));
+        let is_lower = |(key, limit): (Key, u64)| key.is_limit() && started.get(key).is_none_or(|old| limit < old);
+        let restarts = pod
+            .containers
+            .get(name.as_str())
+            .is_some_and(|container| container.restarts_for(&new.changes_from(&started)));
+        new.present().any(is_lower) && !restarts
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+    use crate::core::testing::{containers, pod, workload};
+
+    fn refusal(kind: WorkloadKind, change: impl FnOnce(&mut TrialContext)) -> Option<Objection> {
+        let template = json!({"metadata": {"labels": {"app": "api"}}, "spec": {"containers": [{"name": "app"}]}});
+        let mut context = TrialContext {
+            workload: json!({"metadata": {"uid": "w"}, "spec": {"template": template}}),
+            ..TrialContext::default()
+        };
+        change(&mut context);
+        context.refusal(&WorkloadRef { kind, ..workload("").reference }, &containers(&[("app", "limits.cpu=1")]))
+    }
+
+    #[rstest]
+    #[case(WorkloadKind::StatefulSet, true)]
+    #[case(WorkloadKind::DaemonSet, true)]
+    #[case(WorkloadKind::Job, false)]
+    #[case(WorkloadKind::ReplicaSet, false)]
+    fn unsafe_kinds_suggest_replace_where_it_works(#[case] kind: WorkloadKind, #[case] suggests: bool) {
+        assert_eq!(refusal(kind, |_| {}).unwrap().hints[0].contains("=replace"), suggests);
+    }
+
+    #[rstest]
+    #[case(json!(["ReadWriteOnce"]), true)]
+    #[case(json!(["ReadWriteOncePod"]), true)]
+    #[case(json!(["ReadWriteOnce", "ReadOnlyMany"]), true)]
+    #[case(json!(["ReadOnlyMany"]), false)]
+    #[case(json!(["ReadWriteMany"]), false)]
+    fn exclusive_claims_are_refused(#[case] modes: Value, #[case] refused: bool) {
+        let found =
+            refusal(WorkloadKind::Deployment, |context| context.claims.push(json!({"spec": {"accessModes": modes}})));
+        assert_eq!(found.is_some(), refused);
+    }
+
+    #[rstest]
+    #[case(json!({"selector": {"app": "api"}, "publishNotReadyAddresses": true}), true)]
+    #[case(json!({"selector": {"app": "db"}, "publishNotReadyAddresses": true}), false)]
+    #[case(json!({"publishNotReadyAddresses": true}), false)]
+    #[case(json!({"selector": {"app": "api"}}), false)]
+    fn services_that_route_to_unready_pods_are_refused(#[case] spec: Value, #[case] refused: bool) {
+        let found = refusal(WorkloadKind::Deployment, |context| context.services.push(json!({"spec": spec})));
+        assert_eq!(found.is_some(), refused);
+    }
+
+    #[rstest]
+    #[case::lower("limits.memory=128Mi", "limits.memory=128Mi", false, true)]
+    #[case::first_limit("", "", false, true)]
+    #[case::already_resized("limits.memory=128Mi", "limits.memory=64Mi", false, true)]
+    #[case::restarted_by_the_resize("limits.memory=128Mi", "limits.memory=128Mi", true, false)]
+    #[case::back_to_the_template("limits.memory=64Mi", "limits.memory=128Mi", false, false)]
+    #[case::above_a_limit_range_default("", "limits.memory=32Mi", false, false)]
+    fn untested_limits(#[case] template: &str, #[case] live: &str, #[case] restarts: bool, #[case] warns: bool) {
+        let mut pod = pod(&[("app", live)]);
+        pod.containers.get_mut("app").unwrap().restarts_on.memory = restarts;
+        let found = warning(None, &workload(template), &containers(&[("app", "limits.memory=64Mi")]), &[pod]);
+        assert_eq!(found.is_some(), warns);
+    }
+}

@@ -1,0 +1,111 @@
+//! The trial pod's manifest, and the API requests of the startup check as data.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::core::eviction::objects::Target;
+use crate::core::persist::Template;
+use crate::core::pod::PodView;
+use crate::core::resources::ContainerResources;
+use crate::core::workload::WorkloadRef;
+
+/// The label that marks a trial pod (its value is the workload's UID), and the readiness gate that nothing sets.
+pub const TRIAL: &str = "kapr.dev/startup-trial";
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Request {
+    pub workload: WorkloadRef,
+    pub workload_uid: String,
+    pub action: Action,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Action {
+    CreateTrial {
+        values: ContainerResources,
+        deadline: Duration,
+    },
+    GetTrial,
+    DeleteTrial,
+    /// Delete a replacement that is not ready, so that it is recreated from the restored template.
+    DeleteReplacement(Target),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Response {
+    /// `unschedulable` is the scheduler's message.
+    Found {
+        pod: Box<PodView>,
+        unschedulable: Option<String>,
+    },
+    /// The kubelet or the control plane stopped the pod, for this reason.
+    Disrupted(String),
+    Terminating,
+    NotFound,
+    /// Refused by RBAC, admission or validation.
+    Rejected(String),
+    /// A transient error; nothing was written.
+    Retry(String),
+    /// A create got no response and may still take effect.
+    Lost(String),
+}
+
+/// One name per workload, so that a second trial pod cannot exist and no name has to be taken from the record.
+pub fn pod_name(workload: &WorkloadRef, workload_uid: &str) -> String {
+    // The name is also the hostname, which has at most 63 characters.
+    let prefix = workload.name.chars().take(46).collect::<String>();
+    let suffix = workload_uid.chars().filter(char::is_ascii_alphanumeric).take(5).collect::<String>();
+    format!("{}-kapr-trial-{suffix}", prefix.trim_end_matches(['.', '-']))
+}
+
+/// The template's labels, which network policies select, without those that would let a ReplicaSet adopt the pod.
+pub fn labels(workload: &Value) -> Value {
+    let mut labels = workload["spec"]["template"]["metadata"]["labels"].as_object().cloned().unwrap_or_default();
+    labels.retain(|key, _| !["pod-template-hash", "rollouts-pod-template-hash"].contains(&key.as_str()));
+    labels.insert(TRIAL.to_owned(), workload["metadata"]["uid"].clone());
+    labels.into()
+}
+
+/// A pod from the workload's template with `values`. It never becomes Ready, and the kubelet stops it after `deadline`.
+pub fn manifest(
+    reference: &WorkloadRef,
+    workload: &Value,
+    values: &ContainerResources,
+    deadline: Duration,
+) -> Option<Value> {
+    let template = Template::of(workload)?.with(values);
+    let mut spec = workload["spec"]["template"]["spec"].clone();
+    for container in &template.containers {
+        let list = if container.init { "initContainers" } else { "containers" };
+        spec[list][container.position]["resources"] = json!(container.block);
+    }
+    // Replaces the template's gates: a load balancer controller registers unready pods that carry its gate.
+    spec["readinessGates"] = json!([{"conditionType": TRIAL}]);
+    spec["restartPolicy"] = "Never".into();
+    spec["activeDeadlineSeconds"] = deadline.as_secs().into();
+    // Not a controller reference: it only serves garbage collection.
+    let owner = json!({
+        "apiVersion": reference.kind.api_version(), "kind": reference.kind.name(),
+        "name": reference.name, "uid": template.uid,
+    });
+    Some(json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": pod_name(reference, &template.uid),
+            "labels": labels(workload),
+            "annotations": workload["spec"]["template"]["metadata"]["annotations"],
+            "ownerReferences": [owner],
+        },
+        "spec": spec,
+    }))
+}
+
+/// A load balancer's readiness gate that admission added to the pod. The AWS and GKE controllers register such a pod before it is
+/// Ready, so it would receive traffic.
+pub fn load_balancer_gate(pod: &Value) -> Option<&str> {
+    let gates = pod["spec"]["readinessGates"].as_array()?;
+    let mut names = gates.iter().filter_map(|gate| gate["conditionType"].as_str());
+    names.find(|name| name.starts_with("target-health.") || *name == "cloud.google.com/load-balancer-neg-ready")
+}

@@ -1,0 +1,69 @@
+//! The startup check and the health recheck on the command line: refusals, warnings and the list of checks.
+
+use std::process::Command;
+
+use super::process::{Cluster, Desk, Ended};
+
+const CUT: &str = "deployment/web -n shop --set limits.memory=100Mi --steps=100% --pause=0s --min-ready=0s";
+
+fn kapr(desk: &Desk, line: &str) -> Ended {
+    desk.run(&line.split(' ').collect::<Vec<_>>())
+}
+
+#[track_caller]
+fn assert_says(text: &str, phrases: &[&str]) {
+    let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    for phrase in phrases {
+        assert!(unwrapped.contains(phrase), "no {phrase:?} in {text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unsafe_modes_are_refused_before_any_write() {
+    let desk = Desk::new();
+    let cluster =
+        Cluster::with(&desk, |web| web.replace("replicas: 3", "replicas: 3\n  strategy: {type: Recreate}")).await;
+    kapr(&desk, &format!("rollout {CUT} --verify-startup -y")).refused(7, &["Recreate", "--verify-startup=replace"]);
+    kapr(&desk, &format!("rollout {CUT} --verify-startup=replace -y")).refused(7, &["--persist=adopt"]);
+    for fleet in ["", " --parallel=2"] {
+        let plan = kapr(&desk, &format!("plan {CUT} --verify-startup --exit-code{fleet}"));
+        assert_eq!(plan.code, Some(7));
+        assert_says(&plan.stdout, &["Recreate"]);
+    }
+    let job = kapr(&desk, &format!("job {CUT} --verify-startup=replace --persist=adopt"));
+    assert_says(&job.stdout, &["verifyStartup", "pods/eviction"]);
+    cluster.is_untouched();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
+    let desk = Desk::new();
+    let cluster = Cluster::start(&desk).await;
+    for line in [format!("plan {CUT}"), format!("plan {CUT} --parallel=2"), format!("rollout {CUT} -y")] {
+        assert_says(&kapr(&desk, &line).stdout, &["startup was not tested", "--verify-startup"]);
+    }
+    let checks = ["resize applied: passed", "readiness: passed", "metrics: not checked", "startup: not checked"];
+    assert_says(&kapr(&desk, "status deployment/web -n shop").stdout, &checks);
+    assert_says(&kapr(&desk, "report deployment/web -n shop -o markdown").stdout, &checks);
+
+    let pod = cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap().to_owned();
+    cluster.sandbox.kill_for_memory("shop", &pod);
+    assert!(Command::new("git").args(["init", "--quiet"]).current_dir(desk.dir.path()).status().unwrap().success());
+    for line in [
+        "adopt deployment/web -n shop -y",
+        "commit deployment/web -n shop -y",
+        &format!("rollout {CUT} --persist=pods -y"),
+    ] {
+        kapr(&desk, line).refused(7, &[&pod, "OOMKilled", "kapr rollback", "--allow-unhealthy"]);
+    }
+    desk.put("web.yaml", crate::runs::stage::WEB);
+    for line in ["export deployment/web -n shop", "inject --proven -f web.yaml"] {
+        let printed = kapr(&desk, line);
+        assert_says(&printed.stdout, &["100Mi"]);
+        assert_says(&printed.stderr, &["Warning", &pod]);
+    }
+    let status = kapr(&desk, "status deployment/web -n shop").stdout;
+    assert_says(&status, &["OOMKilled", "readiness: failed"]);
+    assert!(!status.contains('✔') && !status.contains("kapr adopt"), "{status}");
+    assert_eq!(kapr(&desk, "adopt deployment/web -n shop -y --allow-unhealthy").code, Some(0));
+}

@@ -1,0 +1,40 @@
+//! The startup check on a real node, with a server that needs 70Mi only while it starts.
+
+use rstest::rstest;
+use serde_json::json;
+
+use super::Place;
+use super::Version::{self, V1_34, V1_38};
+use super::manifest::{script, workload};
+
+#[rstest]
+fn with_a_trial_pod(#[values(V1_38)] version: Version) {
+    catches_the_cut("Deployment", "pod", version);
+}
+
+/// On 1.34, a resize cannot restore the crash-looping replacement.
+#[rstest]
+fn with_a_replacement(#[values(V1_34)] version: Version) {
+    catches_the_cut("StatefulSet", "replace", version);
+}
+
+fn catches_the_cut(kind: &str, mode: &str, version: Version) {
+    let Some(place) = Place::open(version, "startup") else { return };
+    let mut app = script("app", "set -e; dd if=/dev/zero of=/dev/null bs=70M count=1; exec httpd -f");
+    app["resources"]["limits"] = json!({"memory": "128Mi"});
+    app["readinessProbe"] = json!({"tcpSocket": {"port": 80}, "periodSeconds": 2});
+    let before = place.start(&workload(kind, "web", 2, vec![app]), 2);
+    let (name, flag) = (format!("{kind}/web"), format!("--verify-startup={mode}"));
+
+    for (limit, exit, check, kept) in [("32Mi", 3, "failed", "128Mi"), ("100Mi", 0, "passed", "100Mi")] {
+        let ran = place.rollout(&name, &format!("limits.memory={limit}"), &[&flag, "--persist=adopt", "--steps=100%"]);
+        assert_eq!(ran.expect(exit).result()["checks"]["startup"], check);
+        assert_eq!(
+            place.get(&[&name])["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["memory"],
+            kept
+        );
+        place.assert_all_at("web", "limits.memory", kept);
+        let same_pods = place.ready_pods("web", 2).iter().map(|pod| &pod.uid).eq(before.iter().map(|pod| &pod.uid));
+        assert_eq!(same_pods, mode == "pod");
+    }
+}

@@ -1,0 +1,290 @@
+//! The startup check and the health recheck, for an application that needs 100Mi and 200m to start.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kapr::core::adopt::request::AdoptRequest;
+use kapr::core::evidence::CheckResult::{Failed, NotChecked, Passed};
+use kapr::core::persist::Persist;
+use kapr::core::policy::Policy;
+use kapr::core::rollout::observation::Command;
+use kapr::core::rollout::outcome::RunResult;
+use kapr::core::startup::StartupMode::{self, Pod, Replace};
+use kapr::sandbox::{Behaviour, SandboxConfig};
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::crashes::{Moment, first};
+use super::stage::{NAMESPACE, Stage, WEB, Wish, policy, recommendation};
+
+const HARMLESS: &str = "app=limits.memory=110Mi";
+const TOO_LOW: &str = "app=limits.memory=80Mi";
+const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
+
+async fn cluster() -> Stage {
+    let behaviour = Behaviour { startup_memory: Some(100 << 20), startup_cpu: Some(200), ..Behaviour::default() };
+    let manifest = WEB.replace("replicas: 11", "replicas: 2").replace("limits: {", "limits: {cpu: 500m, ");
+    Stage::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 2).await
+}
+
+fn rollout(values: &str, mode: StartupMode) -> Wish<'_> {
+    Wish::Rollout(
+        values,
+        Policy { steps: "100%".parse().unwrap(), persist: Persist::Adopt, verify_startup: Some(mode), ..policy() },
+    )
+}
+
+fn adopt(verify_startup: Option<StartupMode>) -> Wish<'static> {
+    Wish::Adopt(AdoptRequest { verify_startup, ..AdoptRequest::default() })
+}
+
+async fn run(stage: &Stage, wish: Wish<'_>) -> RunResult {
+    stage.actor("ann").act(wish).await.unwrap()
+}
+
+fn uids(stage: &Stage) -> BTreeSet<String> {
+    stage.sandbox.view().list("pods", NAMESPACE).iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
+}
+
+fn memory_limit(pod: &Value) -> &Value {
+    &pod["spec"]["containers"][0]["resources"]["limits"]["memory"]
+}
+
+/// The Deployment is not paused, and has exactly its two pods.
+#[track_caller]
+fn assert_limits(stage: &Stage, template: &str, pods: &str) {
+    let view = stage.sandbox.view();
+    let spec = &view.get("deployments", NAMESPACE, "web").unwrap()["spec"];
+    assert_ne!(spec["paused"], true);
+    assert_eq!(memory_limit(&spec["template"]), template);
+    let live = view.list("pods", NAMESPACE).into_iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+    assert_eq!(live.map(memory_limit).collect::<Vec<_>>(), [pods, pods]);
+}
+
+async fn denials(stage: &Stage) -> usize {
+    stage.record().await.folded.denied.len()
+}
+
+/// Returns once the trial pod exists.
+async fn trial_pod(stage: &Stage) {
+    stage.sandbox.wait_until(Duration::from_mins(1), |view| view.list("pods", NAMESPACE).len() == 3).await.unwrap();
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn a_harmless_cut_passes(#[values((Pod, 2), (Replace, 1))] case: (StartupMode, usize)) {
+    let (stage, (mode, survivors)) = (cluster().await, case);
+    let before = uids(&stage);
+    let result = run(&stage, rollout(HARMLESS, mode)).await;
+    assert_eq!((result.exit_code, result.checks.startup, result.startup_untested), (0, Passed, false), "{result:?}");
+    assert_limits(&stage, "110Mi", "110Mi");
+    assert_eq!(uids(&stage).intersection(&before).count(), survivors);
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn a_cut_that_breaks_startup_is_denied(
+    #[values(Pod, Replace)] mode: StartupMode,
+    #[values(TOO_LOW, "app=limits.cpu=150m")] values: &str,
+) {
+    let stage = cluster().await;
+    let result = run(&stage, rollout(values, mode)).await;
+    assert_eq!((result.exit_code, result.checks.startup, denials(&stage).await), (3, Failed, 1), "{result:?}");
+    assert_limits(&stage, "128Mi", "128Mi");
+    assert_eq!(stage.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
+    assert_eq!(stage.sandbox.requests().iter().any(|request| request.path.ends_with("/resize")), mode == Replace);
+}
+
+#[rstest]
+#[case::image_pull(|b: &mut Behaviour| b.image_pull_fails = true, "ImagePullBackOff")]
+#[case::old_values_fail_too(|b: &mut Behaviour| b.startup_memory = Some(1 << 30), "did not start either")]
+#[tokio::test(start_paused = true)]
+async fn an_unrelated_failure_denies_nothing(
+    #[case] fault: fn(&mut Behaviour),
+    #[case] reason: &str,
+    #[values(Pod, Replace)] mode: StartupMode,
+) {
+    let stage = cluster().await;
+    stage.sandbox.behave(NAMESPACE, "web", fault);
+    let result = run(&stage, rollout(HARMLESS, mode)).await;
+    assert_eq!((result.exit_code, result.checks.startup, denials(&stage).await), (11, NotChecked, 0), "{result:?}");
+    assert!(result.conclusion.cause().unwrap().to_string().contains(reason), "{result:?}");
+    assert_limits(&stage, "128Mi", "128Mi");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disruption_budget_is_respected() {
+    let stage = cluster().await;
+    let budget = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
+                  spec: {minAvailable: 2, selector: {matchLabels: {app: web}}}}";
+    stage.sandbox.apply_yaml(budget).await.unwrap();
+    let before = uids(&stage);
+    assert_eq!(run(&stage, rollout(HARMLESS, Replace)).await.exit_code, 11);
+    assert_eq!(uids(&stage), before);
+    assert_limits(&stage, "128Mi", "128Mi");
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn adopt_checks_an_earlier_run(
+    #[values(Pod, Replace)] mode: StartupMode,
+    #[values(Persist::None, Persist::Adopt)] persist: Persist,
+) {
+    for (values, exit, limit) in [(HARMLESS, 0, "110Mi"), (TOO_LOW, 3, "128Mi")] {
+        let stage = cluster().await;
+        let unchecked = run(&stage, Wish::Rollout(values, Policy { persist, ..policy() })).await;
+        assert_eq!((unchecked.exit_code, unchecked.checks.startup, unchecked.startup_untested), (0, NotChecked, true));
+        assert_eq!(run(&stage, adopt(Some(mode))).await.exit_code, exit);
+        assert_limits(&stage, limit, limit);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_inconclusive_adopt_keeps_the_run_validated() {
+    let stage = cluster().await;
+    run(&stage, Wish::Rollout(HARMLESS, policy())).await;
+    stage.sandbox.behave(NAMESPACE, "web", |b| b.image_pull_fails = true);
+    assert_eq!(run(&stage, adopt(Some(Pod))).await.exit_code, 11);
+    assert_limits(&stage, "128Mi", "110Mi");
+    assert_eq!(run(&stage, adopt(None)).await.exit_code, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn under_gitops_the_pods_are_restored_and_the_manifest_is_named() {
+    let stage = cluster().await;
+    run(&stage, Wish::Rollout(TOO_LOW, policy())).await;
+    let deliver = async {
+        let paused = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+            view.get("deployments", NAMESPACE, "web").unwrap()["spec"]["paused"] == true
+        });
+        paused.await.unwrap();
+        let patch =
+            json!([{"op": "add", "path": "/spec/template/spec/containers/0/resources/limits/memory", "value": "80Mi"}]);
+        stage
+            .sandbox
+            .request("PATCH", DEPLOYMENT, "application/json-patch+json", patch.to_string().into())
+            .await
+            .unwrap();
+    };
+    let request = AdoptRequest {
+        until: Some(stage.clock_now() + Duration::from_mins(10)),
+        verify_startup: Some(Replace),
+        allow_unhealthy: false,
+    };
+    let (result, ()) = tokio::join!(run(&stage, Wish::Adopt(request)), deliver);
+    assert_eq!(result.exit_code, 3, "{result:?}");
+    assert_eq!(result.revert_manifest_to, *recommendation("app=limits.memory=128Mi").containers());
+    assert_limits(&stage, "80Mi", "128Mi");
+    assert_eq!(stage.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupt_deletes_the_trial_pod() {
+    let stage = cluster().await;
+    let ann = stage.actor("ann");
+    let interrupt = async {
+        trial_pod(&stage).await;
+        ann.commands.send(Command::Interrupt { signal: 2 }).unwrap();
+    };
+    let (result, ()) = tokio::join!(ann.act(rollout(HARMLESS, Pod)), interrupt);
+    assert_eq!(result.unwrap().exit_code, 130);
+    assert_limits(&stage, "128Mi", "128Mi");
+}
+
+#[rstest]
+#[case::resume(Wish::Resume, "110Mi")]
+#[case::abort(Wish::Abort, "128Mi")]
+#[case::supersede(Wish::Rollout("app=requests.cpu=150m", policy()), "128Mi")]
+#[tokio::test(start_paused = true)]
+async fn an_orphaned_trial_pod_stops_and_is_cleaned_up(#[case] next: Wish<'static>, #[case] limit: &str) {
+    let stage = cluster().await;
+    tokio::select! {
+        result = run(&stage, rollout(HARMLESS, Pod)) => panic!("{result:?}"),
+        () = trial_pod(&stage) => {}
+    }
+    let stopped = stage.sandbox.wait_until(Duration::from_mins(5), |view| {
+        assert_eq!(view.ready_pods(NAMESPACE, "web"), 2);
+        view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["reason"] == "DeadlineExceeded")
+    });
+    stopped.await.unwrap();
+    assert_eq!(stage.actor("bob").act(next).await.unwrap().exit_code, 0);
+    assert_limits(&stage, limit, limit);
+}
+
+#[rstest]
+#[case::passes(HARMLESS, "110Mi", 0)]
+#[case::fails(TOO_LOW, "128Mi", 1)]
+#[tokio::test(start_paused = true)]
+async fn killed_before_and_after_every_write(
+    #[case] values: &str,
+    #[case] limit: &str,
+    #[case] denied: usize,
+    #[values(Pod, Replace)] mode: StartupMode,
+) {
+    for moment in (1..).flat_map(|write| [Moment::Before(write), Moment::After(write)]) {
+        println!("{moment:?}");
+        let stage = cluster().await;
+        let before = uids(&stage);
+        if first(&stage, &stage.actor("ann"), rollout(values, mode), moment).await {
+            assert!(matches!(moment, Moment::Before(10..)));
+            break;
+        }
+        let record = stage.record().await;
+        if record.run.is_none() {
+            continue;
+        }
+        if record.active().is_some() {
+            stage.actor("bob").act(Wish::Resume).await.unwrap();
+        }
+        assert_limits(&stage, limit, limit);
+        assert_eq!((denials(&stage).await, stage.sandbox.view().ready_pods(NAMESPACE, "web")), (denied, 2));
+        assert_eq!(before.difference(&uids(&stage)).count(), usize::from(mode == Replace));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_reports_replacements_that_crash() {
+    let stage = cluster().await;
+    run(&stage, Wish::Rollout(TOO_LOW, Policy { persist: Persist::Adopt, ..policy() })).await;
+    let patch = json!({"spec": {"replicas": 3}}).to_string();
+    stage.sandbox.request("PATCH", DEPLOYMENT, "application/merge-patch+json", patch.into()).await.unwrap();
+    oom_kill(&stage).await;
+    let status = stage.status().await;
+    assert_eq!(status.unhealthy.iter().map(|pod| pod.reason).collect::<Vec<_>>(), ["OOMKilled"]);
+    assert_eq!(status.checks(status.record.run.as_ref().unwrap()).readiness, Failed);
+}
+
+async fn oom_kill(stage: &Stage) {
+    let killed = stage.sandbox.wait_until(Duration::from_mins(10), |view| {
+        view.list("pods", NAMESPACE).iter().any(|pod| pod["status"].to_string().contains("OOMKilled"))
+    });
+    killed.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_oom_kill_since_the_run_blocks_adoption() {
+    let stage = cluster().await;
+    stage.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_mins(5)));
+    run(&stage, Wish::Rollout(HARMLESS, policy())).await;
+    oom_kill(&stage).await;
+    assert_eq!(run(&stage, adopt(None)).await.exit_code, 7);
+    // A later CPU change would carry the same memory limit into the template.
+    assert_eq!(
+        run(&stage, Wish::Rollout("app=requests.cpu=150m", Policy { persist: Persist::Adopt, ..policy() }))
+            .await
+            .exit_code,
+        7
+    );
+    assert_limits(&stage, "128Mi", "110Mi");
+    run(&stage, Wish::Adopt(AdoptRequest { allow_unhealthy: true, ..AdoptRequest::default() })).await;
+    assert_limits(&stage, "110Mi", "110Mi");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_oom_kill_at_rolled_back_values_does_not_count() {
+    let stage = cluster().await;
+    run(&stage, Wish::Rollout(HARMLESS, policy())).await;
+    stage.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_secs(4)));
+    assert_eq!(run(&stage, Wish::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, 3);
+    assert_eq!(stage.status().await.unhealthy, []);
+}
