@@ -49,6 +49,7 @@ fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
         expected: number(|status| status.expected_pods),
         trouble: trouble.map(|condition| explain::one_line(&condition.message)).unwrap_or_default(),
         counts_pods: matches!(spec.min_available, Some(IntOrString::Int(_))),
+        always_allows_unhealthy: spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow"),
     };
     Some((selector, view))
 }

@@ -18,9 +18,9 @@ pub(super) async fn warnings(session: &Session, pods: &[TargetPod], mode: Mode) 
 
 fn sentences<'a>(pods: impl Iterator<Item = (&'a TargetPod, Vec<BudgetView>)>, mode: Mode) -> Vec<String> {
     let mut blocked = BTreeMap::<(String, &str), Vec<&TargetPod>>::new();
-    // A budget may let a pod go that is not ready, whatever it needs.
-    for (pod, budgets) in pods.filter(|(pod, _)| pod.ready) {
-        if let Some(reason) = reason(&budgets) {
+    for (pod, budgets) in pods {
+        let reason = if pod.ready { reason(&budgets) } else { unhealthy_reason(pod, &budgets) };
+        if let Some(reason) = reason {
             blocked.entry(reason).or_default().push(pod);
         }
     }
@@ -31,6 +31,17 @@ fn sentences<'a>(pods: impl Iterator<Item = (&'a TargetPod, Vec<BudgetView>)>, m
         format!("{reason}: {names}.{way_out}{in_vain}")
     };
     blocked.into_iter().map(sentence).collect()
+}
+
+/// Why a pod that is not ready may be blocked. Budgets do not apply to pending, finished or terminating pods.
+fn unhealthy_reason(pod: &TargetPod, budgets: &[BudgetView]) -> Option<(String, &'static str)> {
+    let [budget @ BudgetView { name, healthy, needed, .. }] = budgets else { return None };
+    let may_be_running = pod.node.is_some() && pod.ended.is_none() && pod.deleting_at.is_none();
+    (may_be_running && budget.blocks_unhealthy()).then(|| {
+        let status = format!("it needs {needed} healthy and has {healthy}");
+        let reason = format!("PodDisruptionBudget {name} also blocks running pods that are not ready ({status})");
+        (reason, " Set its unhealthyPodEvictionPolicy to AlwaysAllow to evict them.")
+    })
 }
 
 /// Why a ready pod under these budgets cannot be evicted now, and what would change that where time alone does not.

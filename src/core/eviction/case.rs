@@ -234,7 +234,7 @@ impl Case {
         let is_leaving = self.evictor.was_accepted || seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_some());
         let fate = match seen.pod {
             Sighting::Gone => Fate::Evicted,
-            Sighting::Present(_) if is_leaving => Fate::Leaving,
+            Sighting::Present(pod) if is_leaving => Fate::Leaving { deadline: pod.deleting_at },
             Sighting::Present(_) => Fate::Stays { message: why.to_owned() },
         };
         let Some(own) = own.filter(|own| !own.deleting) else {

@@ -127,6 +127,9 @@ pub struct Blocked {
     pub message: String,
     /// The budgets that cover the pod, as they are now.
     pub budgets: Vec<BudgetView>,
+    /// The pod was not ready while blocked: `unhealthyPodEvictionPolicy: AlwaysAllow` would have allowed its eviction.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub by_unhealthy_pod_policy: bool,
 }
 
 /// A `PodDisruptionBudget`.
@@ -146,9 +149,17 @@ pub struct BudgetView {
     /// Its `minAvailable` is a number: with more pods there is room.
     #[serde(skip)]
     pub counts_pods: bool,
+    /// Its `unhealthyPodEvictionPolicy` is `AlwaysAllow`.
+    #[serde(skip)]
+    pub always_allows_unhealthy: bool,
 }
 
 impl BudgetView {
+    /// Whether it currently blocks the eviction of running pods that are not ready.
+    pub const fn blocks_unhealthy(&self) -> bool {
+        !self.always_allows_unhealthy && self.healthy < self.needed
+    }
+
     /// Allows nothing, however many pods are ready.
     pub const fn is_hopeless(&self) -> bool {
         self.allowed <= 0 && self.expected > 0 && self.needed >= self.expected

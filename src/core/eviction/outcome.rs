@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use serde::Serialize;
 
 use super::event::Mode;
@@ -16,8 +17,12 @@ pub enum Fate {
     Evicted,
     /// Its containers have ended; the object is still there.
     Ended { message: String },
-    /// It is being deleted; nobody waited for the end.
-    Leaving,
+    /// It was evicted and is still terminating.
+    Leaving {
+        /// The end of its grace period, if the deletion was already observed.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        deadline: Option<Timestamp>,
+    },
     /// It was not deleted: the eviction was withdrawn.
     Stays { message: String },
     /// It cannot be evicted.
@@ -30,10 +35,15 @@ impl Fate {
         matches!(self, Self::Evicted | Self::Ended { .. })
     }
 
-    pub fn message(&self) -> &str {
+    pub const fn is_terminating(&self) -> bool {
+        matches!(self, Self::Leaving { .. })
+    }
+
+    pub fn message(&self) -> String {
         match self {
-            Self::Evicted | Self::Leaving => "",
-            Self::Ended { message } | Self::Stays { message } | Self::Refused { message } => message,
+            Self::Evicted | Self::Leaving { deadline: None } => String::new(),
+            Self::Leaving { deadline: Some(deadline) } => format!("grace period until {deadline}"),
+            Self::Ended { message } | Self::Stays { message } | Self::Refused { message } => message.clone(),
         }
     }
 }
@@ -70,7 +80,7 @@ pub struct EvictResult {
 pub enum Outcome {
     /// Every pod has left.
     Evicted,
-    /// Not all of them.
+    /// Some pods stay, or are still terminating.
     PartlyEvicted,
     NotEvicted,
 }
@@ -90,7 +100,7 @@ pub fn conclude(pods: &[PodResult], stopped: Option<&Stop>) -> (Outcome, Exit) {
     let left = pods.iter().filter(|pod| pod.fate.is_evicted()).count();
     let outcome = match left {
         _ if left == pods.len() => Outcome::Evicted,
-        0 => Outcome::NotEvicted,
+        0 if !pods.iter().any(|pod| pod.fate.is_terminating()) => Outcome::NotEvicted,
         _ => Outcome::PartlyEvicted,
     };
     let exit = match (outcome, stopped) {

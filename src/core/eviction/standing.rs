@@ -58,23 +58,37 @@ pub fn picture(case: &Case, seen: &Seen<'_>, budgets: &[BudgetView], last: Optio
         next_try: after(tries.last, pause_after(tries.count)),
         message: tries.message.split_once("): ").map_or(&*tries.message, |(_, words)| words).to_owned(),
         budgets: budgets.to_vec(),
+        by_unhealthy_pod_policy: is_blocked_while_unhealthy(seen, budgets, last),
     });
     let node = seen.pod.pod().and_then(|pod| pod.node.clone()).or_else(|| last.and_then(|last| last.node.clone()));
     let message = match &case.wish {
-        Wish::Over(fate) => fate.message().to_owned(),
-        Wish::Stay { why, .. } => why.clone(),
-        Wish::Queued | Wish::Leave => String::new(),
+        Wish::Over(fate) => fate.message(),
+        Wish::Stay { why, .. } if state == PodState::Withdrawing => why.clone(),
+        Wish::Queued | Wish::Leave | Wish::Stay { .. } => String::new(),
     };
     let (name, uid) = (case.target.name.clone(), case.target.uid.clone());
     PodEvent { name, uid, node, state, since, responders, blocked, message }
 }
 
+/// Stays true while the pod is blocked, because a crash-looping pod is ready for moments.
+fn is_blocked_while_unhealthy(seen: &Seen<'_>, budgets: &[BudgetView], last: Option<&PodEvent>) -> bool {
+    let [budget] = budgets else { return false };
+    let was_blocked =
+        last.and_then(|last| last.blocked.as_ref()).is_some_and(|blocked| blocked.by_unhealthy_pod_policy);
+    let is_unready = seen.pod.pod().is_some_and(|pod| !pod.ready);
+    was_blocked && !budget.always_allows_unhealthy || is_unready && budget.blocks_unhealthy()
+}
+
 fn state(case: &Case, seen: &Seen<'_>) -> PodState {
     match &case.wish {
         Wish::Queued => return PodState::Queued,
+        // A deletion cannot be withdrawn.
+        Wish::Stay { .. } if seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_some()) => {
+            return PodState::Terminating;
+        }
         Wish::Stay { .. } => return PodState::Withdrawing,
         Wish::Over(Fate::Evicted | Fate::Ended { .. }) => return PodState::Evicted,
-        Wish::Over(Fate::Leaving) => return PodState::Terminating,
+        Wish::Over(Fate::Leaving { .. }) => return PodState::Terminating,
         Wish::Over(Fate::Stays { .. } | Fate::Refused { .. }) => return PodState::Stays,
         Wish::Leave => {}
     }

@@ -103,11 +103,11 @@ fn field(name: &'static str, value: String) -> Line {
 fn pod(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
     let state = match pod.fate {
         Fate::Evicted | Fate::Ended { .. } => PodState::Evicted,
-        Fate::Leaving => PodState::Terminating,
+        Fate::Leaving { .. } => PodState::Terminating,
         Fate::Stays { .. } | Fate::Refused { .. } => PodState::Stays,
     };
     let (symbol, paint, word) = wording::look(state);
-    let message = text::clean(pod.fate.message());
+    let message = text::clean(&pod.fate.message()).into_owned();
     let blocker = blocker.filter(|_| matches!(pod.fate, Fate::Stays { .. })).map(String::as_str);
     let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
     let tail = tail.collect::<Vec<_>>().join("; ");
@@ -119,18 +119,30 @@ fn pod(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
 
 /// How it ended, in one sentence.
 pub(super) fn words(result: &EvictResult) -> String {
-    let (all, left) = (result.pods.len(), result.pods.iter().filter(|pod| pod.fate.is_evicted()).count());
-    let mut out = match result.outcome {
-        Outcome::Evicted => format!("{} evicted", text::plural(all, "pod")),
-        Outcome::PartlyEvicted => format!("{left} of {} evicted", text::plural(all, "pod")),
-        Outcome::NotEvicted => "no pod was evicted".to_owned(),
+    let all = result.pods.len();
+    let terminating = result.pods.iter().filter(|pod| pod.fate.is_terminating()).count();
+    let evicted = terminating + result.pods.iter().filter(|pod| pod.fate.is_evicted()).count();
+    let mut out = match evicted {
+        _ if evicted == all => format!("{} evicted", text::plural(all, "pod")),
+        0 => "no pod was evicted".to_owned(),
+        _ => format!("{evicted} of {} evicted", text::plural(all, "pod")),
+    };
+    if terminating > 0 {
+        let _ = write!(out, ", {terminating} still terminating");
+    }
+    let action = match terminating {
+        0 => "withdrawn",
+        _ if evicted == all => "stopped waiting",
+        _ => "the rest withdrawn",
     };
     match &result.stopped {
         _ if result.outcome == Outcome::Evicted => {}
         Some(Stop::Interrupted { signal }) => {
-            let _ = write!(out, ": withdrawn after {}", signal_name(*signal));
+            let _ = write!(out, ": {action} after {}", signal_name(*signal));
         }
-        Some(Stop::TimedOut) => out.push_str(": withdrawn after --timeout"),
+        Some(Stop::TimedOut) => {
+            let _ = write!(out, ": {action} after --timeout");
+        }
         Some(Stop::Refused { message }) => {
             let _ = write!(out, ": {}", text::clean(message));
         }

@@ -56,6 +56,7 @@ fn story() -> Vec<(Timestamp, Event)> {
     let mut web = pod("web-1", PodState::Blocked, 10, vec![evictor(Turn::Active)]);
     web.blocked = Some(Blocked {
         attempts: 4,
+        by_unhealthy_pod_policy: false,
         since: at(10),
         next_try: at(102),
         message: "Cannot evict pod as it would violate the pod's disruption budget.".to_owned(),
@@ -150,6 +151,7 @@ fn two_budgets_are_named_as_what_they_are() {
     };
     let blocked = Blocked {
         attempts: 1,
+        by_unhealthy_pod_policy: false,
         since: at(0),
         next_try: at(5),
         message: "This pod has more than one PodDisruptionBudget".to_owned(),
@@ -198,4 +200,26 @@ fn a_responder_that_nobody_runs_is_told_of() {
     }
     let live = [20, 45].map(|second| tree.lines(80, 10, at(second), false).join("\n"));
     insta::assert_snapshot!("unanswered", [live.join("\n\n"), lines.text(), last.text()].join("\n\n"));
+}
+
+#[rstest::rstest]
+#[case(Fate::Evicted, "2 pods evicted, 1 still terminating: stopped waiting after --timeout")]
+#[case(Fate::Stays { message: String::new() }, "1 of 2 pods evicted, 1 still terminating: the rest withdrawn after --timeout")]
+fn a_terminating_pod_is_reported_as_evicted(#[case] other: Fate, #[case] headline: &str) {
+    let Some((_, Event::Result(mut result))) = story().pop() else { panic!("the result is the last event") };
+    result.stopped = Some(Stop::TimedOut);
+    result.pods[0].fate = Fate::Leaving { deadline: Some(at(1800)) };
+    result.pods[1].fate = other;
+    assert_eq!(super::summary::words(&result), headline);
+    let paper = Paper::default();
+    Summary::new(Sink::new(Box::new(paper.clone())), false).event(at(15), &Event::Result(result));
+    assert!(paper.text().contains("db-0  Terminating: grace period until 2026-12-01T10:30:00Z"), "{}", paper.text());
+}
+
+#[test]
+fn a_blocked_unhealthy_pod_names_the_policy() {
+    let (_, Event::Pod(pod)) = story().remove(4) else { panic!("the blocked pod is the fifth event") };
+    let blocked = Blocked { by_unhealthy_pod_policy: true, ..pod.blocked.unwrap() };
+    assert!(super::wording::blocker(&blocked).ends_with("set its unhealthyPodEvictionPolicy to AlwaysAllow"));
+    assert!(super::wording::short_blocker(&blocked).contains("unhealthyPodEvictionPolicy"));
 }

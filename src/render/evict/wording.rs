@@ -65,15 +65,19 @@ pub(super) fn detail(pod: &PodEvent) -> String {
 
 /// Who stands in the way: the budgets that allow nothing, or what the API server said.
 pub(super) fn blocker(blocked: &Blocked) -> String {
-    explain(blocked, |budget| {
+    let advice = if blocked.by_unhealthy_pod_policy { UNHEALTHY_ADVICE } else { "" };
+    let reason = explain(blocked, |budget| {
         let pods = if budget.needed == 1 { "pod" } else { "pods" };
         let name = text::clean(&budget.name);
         if !budget.trouble.is_empty() {
             return format!("PodDisruptionBudget {name}: {}", text::clean(&budget.trouble));
         }
         format!("PodDisruptionBudget {name} needs {} healthy {pods} and has {}", budget.needed, budget.healthy)
-    })
+    });
+    reason + advice
 }
+
+const UNHEALTHY_ADVICE: &str = "; to evict pods that are not ready, set its unhealthyPodEvictionPolicy to AlwaysAllow";
 
 /// The same for a line that has little room: `PDB web needs 3 healthy, has 3`.
 pub(super) fn short_blocker(blocked: &Blocked) -> String {
@@ -81,7 +85,8 @@ pub(super) fn short_blocker(blocked: &Blocked) -> String {
         if !budget.trouble.is_empty() {
             return format!("PDB {}: {}", text::clean(&budget.name), text::clean(&budget.trouble));
         }
-        format!("PDB {} needs {} healthy, has {}", text::clean(&budget.name), budget.needed, budget.healthy)
+        let policy = if blocked.by_unhealthy_pod_policy { " (see unhealthyPodEvictionPolicy)" } else { "" };
+        format!("PDB {} needs {} healthy, has {}{policy}", text::clean(&budget.name), budget.needed, budget.healthy)
     })
 }
 

@@ -6,6 +6,7 @@ mod busy;
 mod changing_world;
 mod crashes;
 mod credentials;
+mod eviction_timeouts;
 mod evictions;
 mod faults;
 mod main_job;
