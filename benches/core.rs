@@ -72,6 +72,7 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
             ready_since: Some(Timestamp::UNIX_EPOCH),
             resize_pending: None,
             resize_in_progress: None,
+            resized_by: None,
             containers: [("app".into(), container(before["app"]))].into_iter().collect(),
         };
         (uid, view)

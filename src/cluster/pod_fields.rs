@@ -22,7 +22,9 @@ const META: &[Field] = &[
     Field(11, "labels", Map(&Text)),
     Field(12, "annotations", Map(&Text)),
     Field(13, "ownerReferences", List(&Message(OWNER))),
+    Field(17, "managedFields", List(&Message(MANAGED_FIELDS))),
 ];
+const MANAGED_FIELDS: &[Field] = &[Field(1, "manager", Text), Field(4, "time", Time), Field(8, "subresource", Text)];
 const OWNER: &[Field] = &[Field(4, "uid", Text), Field(6, "controller", Truth)];
 
 const SPEC: &[Field] = &[

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 
+use super::FIELD_MANAGER;
 use super::annotations::Annotations;
 use crate::core::pod::Fractions;
 use crate::core::quantity::{Bytes, Millicores};
@@ -37,6 +38,25 @@ pub(super) struct Meta {
     pub labels: Option<BTreeMap<String, String>>,
     pub annotations: Option<Annotations>,
     pub owner_references: Option<Vec<Owner>>,
+    pub managed_fields: Option<Vec<ManagedFieldsEntry>>,
+}
+
+impl Meta {
+    /// The field manager of the latest resize. Timestamps are whole seconds; in a tie, the other client reacted to kapr.
+    pub(super) fn resized_by(&self) -> Option<&str> {
+        let resizes =
+            self.managed_fields.iter().flatten().filter(|entry| entry.subresource.as_deref() == Some("resize"));
+        resizes.max_by_key(|entry| (entry.time, entry.manager.as_deref() != Some(FIELD_MANAGER)))?.manager.as_deref()
+    }
+}
+
+/// An entry of `managedFields`, without its field set.
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct ManagedFieldsEntry {
+    manager: Option<Box<str>>,
+    #[serde(default, deserialize_with = "time")]
+    time: Option<Timestamp>,
+    subresource: Option<Box<str>>,
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -50,6 +50,7 @@ pub fn pod_view(pod: &SeenPod, names: &Names) -> Option<PodView> {
         ready_since: find("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
         resize_pending: find("PodResizePending").map(resize_condition),
         resize_in_progress: find("PodResizeInProgress").map(resize_condition),
+        resized_by: meta.resized_by().map(|manager| names.shared(manager)),
         containers: containers(pod, names),
     })
 }

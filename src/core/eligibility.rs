@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::health;
 use super::nearest::nearest;
 use super::own;
 use super::pod::{ContainerRole, ContainerState, ContainerView, PodOddity, PodPhase, PodView, QosClass};
 use super::policy::Policy;
 use super::qos::qos_class;
 use super::refusal::{Concern, Refusal, name_of_qos};
-use super::resize::{ResizeState, classify};
+use super::resize::{ResizeState, classify, may_keep_pod_memory_limit, raises_memory_limit};
 use super::resources::{Amounts, ContainerResources, Key, Resources};
 use super::reversibility::memory_limit_never_comes_down;
 use super::workload::{Rival, WorkloadView};
@@ -84,6 +85,8 @@ struct Touched<'a> {
     after: Resources,
     /// The keys of the target that differ from the present.
     changes: Resources,
+    /// It is in an OOM crash loop, and the target raises its memory limit.
+    recovers: bool,
 }
 
 /// Before this minor version the API server resizes no pod that has values of its own (`spec.resources`).
@@ -111,7 +114,7 @@ pub fn judge(pod: &PodView, target: &ContainerResources, context: &Context<'_>) 
     }
     judge_node(pod, &touched, &own, context)?;
     // Last: a container that does not run is the better answer where it is the cause.
-    if !pod.is_ready() {
+    if !pod.is_ready() && !is_recoverable(pod, &touched) {
         return Err(Refusal::NotReady);
     }
     Ok(Eligible {
@@ -126,6 +129,16 @@ pub fn judge(pod: &PodView, target: &ContainerResources, context: &Context<'_>) 
         waits: touched.is_empty() && classify(pod, &pod.desired_of(target.keys())) != ResizeState::Applied,
         concerns: concerns(pod, &touched, &own, context),
     })
+}
+
+/// Whether the resize may make an unready pod ready: it addresses an OOM crash loop, and every other container runs.
+fn is_recoverable(pod: &PodView, touched: &[Touched<'_>]) -> bool {
+    let mut stopped = pod
+        .containers
+        .iter()
+        .filter(|(_, view)| view.role != ContainerRole::Init && !matches!(view.state, ContainerState::Running { .. }));
+    touched.iter().any(|one| one.recovers)
+        && stopped.all(|(name, _)| touched.iter().any(|one| one.recovers && one.name == &**name))
 }
 
 /// What is wrong with the pod whatever the target, and who else acts on it.
@@ -205,14 +218,15 @@ fn touch<'a>(pod: &'a PodView, name: &'a str, wanted: &Resources) -> Result<Touc
         ContainerState::Terminated(end) => Some(format!("terminated: {}", end.reason)),
         ContainerState::Unknown => Some("no status yet".to_owned()),
     };
-    if let Some(state) = state {
+    let recovers = health::is_oom_looping(view) && raises_memory_limit(&view.desired, wanted);
+    if let Some(state) = state.filter(|_| !recovers) {
         return Err(Refusal::ContainerNotRunning { container: container(), state });
     }
     if view.is_boosted {
         return Err(Refusal::Boosted { container: container() });
     }
     let after = view.desired.overlaid(wanted).with_implied_requests();
-    Ok(Touched { name, view, after, changes: wanted.changes_from(&view.desired) })
+    Ok(Touched { name, view, after, changes: wanted.changes_from(&view.desired), recovers })
 }
 
 /// A fraction of a byte anywhere in the pod keeps every resize of it from ending.
@@ -338,6 +352,10 @@ fn concerns(pod: &PodView, touched: &[Touched<'_>], own: &Resources, context: &C
         found.push(Concern::OlderTemplate);
     }
     for one in touched {
+        if one.recovers {
+            let may_need_replacement = may_keep_pod_memory_limit(pod, context.server_minor);
+            found.push(Concern::OomCrashLoop { container: one.name.to_owned(), may_need_replacement });
+        }
         let before = one.view.desired.overlaid(&one.changes);
         for (key, value) in one.after.present().filter(|(key, _)| before.get(*key).is_none()) {
             found.push(Concern::ServerAddsRequest { container: one.name.to_owned(), key, value });

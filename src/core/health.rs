@@ -26,6 +26,23 @@ pub fn restarts(view: &PodView) -> Restarts {
     counts.filter(|(_, count)| *count > 0).collect()
 }
 
+/// Whether the container's most recent termination was an OOM kill.
+pub fn was_last_oom_killed(container: &ContainerView) -> bool {
+    container.last_termination().is_some_and(ContainerEnd::is_oom_kill)
+}
+
+/// Whether the container is unavailable because of repeated OOM kills.
+pub fn is_oom_looping(container: &ContainerView) -> bool {
+    let is_looping = match &container.state {
+        ContainerState::Waiting { reason } => &**reason == "CrashLoopBackOff",
+        // Without an earlier restart, the restart policy may be `Never`.
+        ContainerState::Terminated(_) => container.restart_count > 0,
+        ContainerState::Running { ready, .. } => !ready && container.restart_count > 1,
+        ContainerState::Unknown => false,
+    };
+    is_looping && was_last_oom_killed(container)
+}
+
 /// Reasons of a waiting container that no patience cures.
 const HOPELESS: [&str; 4] =
     ["CrashLoopBackOff", "RunContainerError", "CreateContainerError", "CreateContainerConfigError"];
@@ -40,7 +57,10 @@ pub fn judge(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<U
         let more = container.restart_count.saturating_sub(had);
         let bad = |message: String| Some(Unhealthy { container: name.to_string(), message });
         let ended = match &container.state {
+            // It was already stopped before the resize and has not started since.
+            _ if container.restart_count < had => None,
             ContainerState::Terminated(end) => Some(end),
+            ContainerState::Waiting { reason } if &**reason == "CrashLoopBackOff" => container.last_end.as_ref(),
             ContainerState::Running { .. } | ContainerState::Waiting { .. } | ContainerState::Unknown => {
                 container.last_end.as_ref().filter(|_| more > 0)
             }

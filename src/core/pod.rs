@@ -75,6 +75,8 @@ pub struct PodView {
     pub resize_pending: Option<ResizeCondition>,
     /// The value of the condition `PodResizeInProgress`, if it is there.
     pub resize_in_progress: Option<ResizeCondition>,
+    /// The field manager of the latest write to the `resize` subresource.
+    pub resized_by: Option<Arc<str>>,
     /// Regular containers, sidecars and ordinary init containers by name.
     pub containers: Containers,
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::pod::QosClass;
+use super::resize::POD_LIMIT_ADVICE;
 use super::resources::{ContainerResources, Key};
 use super::scaler::{Moved, Scaler, Share};
 
@@ -337,6 +338,8 @@ pub enum Concern {
     PodCounts { key: Key, value: u64 },
     /// The node counts what an init container asks for, and so gets nothing back, or less than it seems.
     InitContainerCounts { key: Key, value: u64, gives_back: bool },
+    /// The pod is not ready, and is eligible because the change raises the memory limit of its OOM-killed container.
+    OomCrashLoop { container: String, may_need_replacement: bool },
 }
 
 impl Concern {
@@ -355,6 +358,7 @@ impl Concern {
             Self::ResizePending { .. } => "resize-pending",
             Self::PodCounts { .. } => "pod-counts",
             Self::InitContainerCounts { .. } => "init-container-counts",
+            Self::OomCrashLoop { .. } => "oom-crash-loop",
         }
     }
 }
@@ -391,6 +395,14 @@ impl fmt::Display for Concern {
                 "its node goes on counting {key}={}, which the pod as a whole asks for (spec.resources), and gets nothing back",
                 key.show(*value)
             ),
+            Self::OomCrashLoop { container, may_need_replacement } => {
+                let outlook = if *may_need_replacement {
+                    POD_LIMIT_ADVICE
+                } else {
+                    "it must start and stay ready at the new limit"
+                };
+                write!(f, "container {container:?} is in an OOM crash loop: {outlook}")
+            }
             Self::ResizePending { reason } => write!(f, "another resize is pending on it ({reason})"),
         }
     }

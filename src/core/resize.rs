@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::pod::{ContainerState, ContainerView, PodPhase, PodView, ResizeCondition};
+use super::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, ResizeCondition};
 use super::quantity::{Bytes, Millicores};
 use super::resources::{ContainerResources, Key, Resources};
 
@@ -67,6 +67,37 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
 /// Whether the pod has these values, whatever else is being changed in its spec.
 pub fn has(view: &PodView, want: &ContainerResources) -> bool {
     settle(view, want) == ResizeState::Applied
+}
+
+/// Whether the kubelet reports these values with no resize outstanding. A stopped container gets them at its next start.
+pub fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
+    let reports = |(name, block): (&String, &Resources)| {
+        let container = view.containers.get(name.as_str());
+        container.is_some_and(|container| {
+            is_granted(container, block) && actual_difference(name, container, block).is_none()
+        })
+    };
+    classify(view, &ContainerResources::new()) == ResizeState::Applied && want.iter().all(reports)
+}
+
+/// Whether `to` raises a memory limit that `from` has.
+pub fn raises_memory_limit(from: &Resources, to: &Resources) -> bool {
+    let from = from.without_empty_limits().get(Key::LimitsMemory);
+    from.is_some() && to.get(Key::LimitsMemory) > from
+}
+
+/// The oldest minor version whose kubelet is known to resize the pod-level cgroup for a stopped container.
+const RESIZES_STOPPED_SINCE: u32 = 37;
+
+/// The explanation and remedy for [`may_keep_pod_memory_limit`].
+pub const POD_LIMIT_ADVICE: &str = "before Kubernetes 1.37, resizing a stopped container may leave the pod-level cgroup at \
+    the old memory limit; to recover, set the values in the pod template (kubectl set resources) and replace the pods";
+
+/// Whether resizing a stopped container may leave the pod's cgroup at the old memory limit, which status does not show.
+pub fn may_keep_pod_memory_limit(view: &PodView, server_minor: u32) -> bool {
+    let mut long_running = view.containers.iter().filter(|(_, container)| container.role != ContainerRole::Init);
+    // The pod's cgroup is unlimited if any container is.
+    server_minor < RESIZES_STOPPED_SINCE && long_running.all(|(_, container)| container.desired.limits.memory.is_some())
 }
 
 /// Whether the kubelet has taken up all that the spec asks for, and is not stuck with it.

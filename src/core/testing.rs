@@ -125,6 +125,7 @@ pub fn pod(list: &[(&str, &str)]) -> PodView {
         ready_since: Some(jiff::Timestamp::UNIX_EPOCH),
         resize_pending: None,
         resize_in_progress: None,
+        resized_by: None,
         containers,
     };
     pod.qos = super::qos::qos_class(pod.containers.values().map(|container| &container.desired));

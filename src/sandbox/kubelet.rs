@@ -125,6 +125,8 @@ pub(super) struct PodRun {
     pub progress: Option<Progress>,
     pub epoch: u64,
     pub crashes: u32,
+    /// The memory limit of the pod-level cgroup, if a resize did not update it.
+    pub stale_memory_limit: Option<i64>,
     /// What the kubelet counts for it: the larger of allocated and actual.
     pub used: Amounts,
     /// What the scheduler counts for it: also what is desired, unless infeasible.
@@ -246,6 +248,7 @@ fn admit(world: &mut World, key: &Key, uid: &str, pod: &Value) {
         progress: None,
         epoch: 0,
         crashes: 0,
+        stale_memory_limit: None,
         used: Amounts::default(),
         reserved: Amounts::default(),
     };

@@ -26,6 +26,14 @@ pub(super) fn after_resize(world: &mut World, uid: &str, behaviour: &Behaviour) 
     let now = world.clock.stamp();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
     let epoch = run.epoch;
+    let is_backing_off =
+        run.containers.iter().any(|c| matches!(c.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }));
+    // A resize resets the crash-loop backoff. Startup requirements apply at the original values too.
+    if is_backing_off && (changed_since_birth(run) || behaviour.startup_memory.is_some()) {
+        run.crashes = 1;
+        world.after(behaviour.restart_delay, Timer::Recover(uid.to_owned(), epoch));
+        return;
+    }
     if !changed_since_birth(run) {
         heal(run, &now, behaviour);
         return;

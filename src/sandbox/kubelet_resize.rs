@@ -270,7 +270,12 @@ fn complete(world: &mut World, uid: &str) {
     let Some(run) = world.kubelets.pods.get(uid) else { return };
     let Some(pod) = world.get(&PODS, &run.key.clone()) else { return };
     let behaviour = world.rules.of(&pod);
+    let minor = world.minor();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+    // Older kubelets update the pod-level cgroup only together with a running container.
+    let is_stopped = run.containers.iter().all(|c| matches!(c.state, ContainerState::Waiting { .. }));
+    let limits = run.containers.iter().map(|c| resources::amount(&c.actual, "limits", "memory"));
+    run.stale_memory_limit = run.stale_memory_limit.or_else(|| limits.sum()).filter(|_| is_stopped && minor < 37);
     for container in &mut run.containers {
         container.actual = container.allocated.clone();
         if behaviour.diverges && !resources::same(&container.allocated, &container.born) {

@@ -39,7 +39,9 @@ pub(super) fn finish(world: &mut World, uid: &str) {
             .zip(needed)
             .is_some_and(|(limit, needed)| limit < needed)
     };
-    if lacks("memory", behaviour.startup_memory) {
+    let pod_lacks_memory =
+        run.stale_memory_limit.zip(behaviour.startup_memory).is_some_and(|(limit, needed)| limit < needed);
+    if pod_lacks_memory || lacks("memory", behaviour.startup_memory) {
         kubelet_faults::crash(world, uid, epoch, true);
     } else if lacks("cpu", behaviour.startup_cpu) {
         world.after(STARTUP_TIME, Timer::Startup(uid.to_owned()));

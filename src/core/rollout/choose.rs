@@ -33,7 +33,7 @@ impl Places {
         let wanted = share(run, step).of(eligible);
         // A step of all pods touches whoever is there: nobody is spared by stopping. Pods that a smaller workload needs no more
         // are no loss.
-        let is_whole = wanted == eligible || eligible < run.started.eligible;
+        let is_whole = wanted == eligible || eligible + sum.reverted < run.started.eligible;
         let keeps_losing = !is_whole && sum.lost > wanted;
         Self { wanted, missing: wanted.saturating_sub(sum.touched()), keeps_losing }
     }

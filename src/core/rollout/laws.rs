@@ -20,6 +20,9 @@ use crate::core::testing::{containers, pod};
 use crate::core::time::{Steady, after, elapsed};
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
+#[path = "health_tests.rs"]
+mod health_tests;
+
 const BEFORE: &[(&str, &str)] = &[("app", "requests.cpu=100m,requests.memory=1Gi,limits.memory=1Gi")];
 
 /// The cluster, the record, and one process at a time.

@@ -8,6 +8,7 @@ use super::event::PodState;
 use super::observation::WorkloadSighting;
 use super::pod::{Aim, Asks, Pod, Seen, Stand, shown, words};
 use super::values::{expected_restarts, is_ours, leftovers, restart_bound, wanted};
+use super::{readiness, recovery, reverts};
 use crate::core::eligibility;
 use crate::core::health;
 use crate::core::journal::{Fate, Intent, Run, Stage};
@@ -60,14 +61,29 @@ pub(super) fn look(scene: Scene<'_>, uid: &PodUid, view: Option<&PodView>, befor
     if matches!(found, Stand::Moving(_)) {
         pod.began.get_or_insert(scene.now);
     }
+    if matches!(pod.stand, Stand::Moving(_)) && is_untouched(&pod.stand) && !is_untouched(&found) {
+        pod.accepted = Some(scene.now);
+    }
+    if matches!((&pod.stand, &found), (Stand::There { ready: Some(_), .. }, Stand::There { ready: None, .. }))
+        && view.and_then(readiness::unready_container).is_some()
+    {
+        pod.losses.at_target = pod.losses.at_target.saturating_add(1);
+    }
     pod.stand = found;
-    if let Some(view) = view.filter(|_| pod.aim == Aim::Target && is_untouched(&pod.stand)) {
+    if let Some(view) = view.filter(|view| pod.aim == Aim::Target && scene.predates_resize(intent, view, &pod)) {
         pod.seen.restarted = health::restarts(view) != intent.restarts;
     }
     Some(scene.judge(intent, view, pod))
 }
 
 impl Scene<'_> {
+    /// Whether a restart reported now is attributed to the old values.
+    fn predates_resize(&self, intent: &Intent, view: &PodView, pod: &Pod) -> bool {
+        let may_lag = matches!(pod.stand, Stand::Moving(_) | Stand::There { unproven: Some(_), .. })
+            && pod.accepted.is_some_and(|at| self.now.since(at) < recovery::STATUS_LAG);
+        is_untouched(&pod.stand) || may_lag && recovery::applies(self.run, intent, view)
+    }
+
     /// Pods of a superseded run keep what they have until a step takes them: none has to shrink only to grow again. Those that
     /// no step takes go back with the last one.
     fn takes_back(&self) -> bool {
@@ -105,8 +121,8 @@ impl Scene<'_> {
                 } else {
                     Stand::Due { tries: 0, again: None }
                 };
-                let (lands, asked, altered) = (pod.lands, pod.asked, pod.altered);
-                Pod { lands, asked, altered, ..Pod::new(Some(intent.fate), aim, stand, self.now) }
+                let Pod { lands, asked, altered, losses, .. } = *pod;
+                Pod { lands, asked, altered, losses, ..Pod::new(Some(intent.fate), aim, stand, self.now) }
             }
             None => Pod::new(Some(intent.fate), aim, Stand::Due { tries: 0, again: None }, self.now),
         }
@@ -174,7 +190,11 @@ impl Scene<'_> {
         let since = before.filter(|pod| pod.stand == stand).map_or(self.now, |pod| pod.since);
         let fate = intent.map(|intent| intent.fate);
         let restarts = intent.is_some_and(|intent| restart_bound(self.run, intent, view));
-        let pod = Pod::new(fate, Aim::Nothing, stand, self.now);
+        let mut pod = Pod::new(fate, Aim::Nothing, stand, self.now);
+        if let Some(before) = before.filter(|_| is_new) {
+            let lost = before.seen.ready && !seen.ready;
+            pod.losses.before_resize = before.losses.before_resize.saturating_add(lost.into());
+        }
         self.with_absence(Pod { since, began, restarts, seen, ..pod }, limits)
     }
 
@@ -210,11 +230,18 @@ impl Scene<'_> {
         if let ResizeState::Foreign(_) = state {
             let had_it = matches!(pod.stand, Stand::Moving(_) | Stand::There { .. }) || intent.settled.is_some();
             // On the way back a value of ours is put back however often it appears: an answer may have been lost.
-            return if had_it && pod.aim == Aim::Target { Stand::Foreign(SET_BACK.into()) } else { due(&pod.stand) };
+            if !had_it || pod.aim != Aim::Target {
+                return due(&pod.stand);
+            }
+            let writer = reverts::writer(view.resized_by.as_deref());
+            return Stand::Foreign(format!("{writer} reverted the resize").into());
         }
         // A change of anything else in the spec makes the kubelet look again; the values are there all the same.
         let looks_again = state == ResizeState::Pending && matches!(pod.stand, Stand::There { .. });
-        if state == ResizeState::Applied || looks_again && resize::has(view, &want) {
+        // A container that was crash-looping at its baseline cannot be expected to run there.
+        let is_restored =
+            pod.aim == Aim::Baseline && recovery::applies(self.run, intent, view) && resize::is_configured(view, &want);
+        if state == ResizeState::Applied || is_restored || looks_again && resize::has(view, &want) {
             self.there(intent, view, &pod.stand)
         } else {
             Stand::Moving(state)
@@ -303,10 +330,10 @@ impl Scene<'_> {
         let policy = &self.run.started.policy;
         let name = view.name.clone();
         if matches!(pod.stand, Stand::Moving(_) | Stand::There { .. })
-            && !is_untouched(&pod.stand)
+            && !self.predates_resize(intent, view, pod)
             && let Some(ill) = health::judge(view, &intent.restarts, &expected_restarts(self.run, intent, view))
         {
-            let cause = Cause::Unhealthy { pod: name, container: ill.container, message: ill.message };
+            let cause = recovery::cause(self.run, intent, view, ill, self.server_minor);
             return Verdict::bad(PodState::Unhealthy, cause);
         }
         let began = pod.began.unwrap_or(self.now);
@@ -323,9 +350,11 @@ impl Scene<'_> {
         if let Stand::There { ready, unproven } = &mut pod.stand
             && let Some(since) = *unproven
         {
-            if ready.is_some_and(|ready| limits.over(ready, policy.min_ready)) {
+            let is_recovering = recovery::applies(self.run, intent, view);
+            let min_ready = if is_recovering { policy.min_ready.max(UPRIGHT) } else { policy.min_ready };
+            if ready.is_some_and(|ready| limits.over(ready, min_ready)) {
                 *unproven = None;
-            } else if limits.over(since, policy.resize_timeout.saturating_add(policy.min_ready)) {
+            } else if limits.over(since, policy.resize_timeout.saturating_add(min_ready)) {
                 return Verdict::bad(PodState::Applied, Cause::NotReady { pod: name, waited: self.now.since(since) });
             }
         }
@@ -438,7 +467,6 @@ impl Verdict {
 
 const FOREIGN: &str = "somebody else changed its resources";
 const STILL_ASKS: &str = "what it asks for could not be taken back";
-const SET_BACK: &str = "somebody else set the resources back";
 
 /// The kubelet has not begun with the patch: what becomes of the pod meanwhile says nothing about it.
 const fn is_untouched(stand: &Stand) -> bool {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::cause::Cause;
 use super::event::PodState;
 use super::observation::ResizeAnswer;
+use super::readiness::ReadinessLosses;
 use crate::core::journal::Fate;
 use crate::core::resize::ResizeState;
 use crate::core::time::Steady;
@@ -40,6 +41,9 @@ pub(super) struct Pod {
     /// The cluster's admission made other values of the run's patch: what it asks for is nobody else's will.
     pub altered: bool,
     pub seen: Seen,
+    pub losses: ReadinessLosses,
+    /// When this process saw the kubelet accept the resize.
+    pub accepted: Option<Steady>,
     /// Of a pod that the run has touched.
     pub node: Option<Arc<str>>,
 }
@@ -149,12 +153,19 @@ impl Pod {
             away: false,
             altered: false,
             seen: Seen::default(),
+            losses: ReadinessLosses::default(),
+            accepted: None,
             node: None,
         }
     }
 
     pub(super) const fn is_gone(&self) -> bool {
         matches!(self.stand, Stand::Gone(_))
+    }
+
+    /// Another client reverted it to its baseline.
+    pub(super) const fn is_reverted(&self) -> bool {
+        matches!((self.fate, self.seen.asks), (Some(Fate::Foreign), Asks::Baseline)) && !self.is_gone()
     }
 
     /// Taken, and nothing was sent to it yet.

@@ -141,6 +141,7 @@ pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
         rollout.obey(observation, &mut out);
         if observation.blind.is_none() && !rollout.is_over() {
             rollout.see(answered, observation, &mut out);
+            rollout.check_stability(observation, &mut out);
             rollout.proceed(observation, &mut out);
             held = rollout.send(observation, &mut out);
         }

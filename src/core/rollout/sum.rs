@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::choose;
 use super::event::PodState;
-use super::pod::{Aim, Asks, Pod, Stand};
+use super::pod::{Aim, Pod, Stand};
 use crate::core::journal::{Fate, Run, Stage};
 use crate::core::pod::PodUid;
 use crate::core::resize::ResizeState;
@@ -28,6 +28,14 @@ pub(super) struct Sum {
     pub soon: usize,
     /// Taken by the present step and gone, for another reason than a new template; or set back by others.
     pub lost: usize,
+    /// Pods that another client reverted to their baseline, in any step.
+    pub reverted: usize,
+    /// Eligible pods that the current step does not include.
+    pub beyond_step: usize,
+    /// The resized pod that lost readiness most often, among those that are not ready now, with its count.
+    pub least_stable: Option<(u8, PodUid)>,
+    /// The most readiness losses of any pod before it was resized.
+    pub control_losses: u8,
     /// They take room of `--max-in-flight`.
     pub flying: usize,
     /// To be patched.
@@ -66,9 +74,11 @@ impl Sum {
         };
         for (uid, pod) in pods {
             sum.add(uid, pod, step);
+            sum.add_stability(uid, pod);
         }
         if let Some(step) = step {
             let wanted = choose::share(run, step).of(sum.eligible());
+            sum.beyond_step = sum.eligible().saturating_sub(wanted);
             sum.over = sum.touched().saturating_sub(wanted).min(sum.idle);
             sum.taken -= sum.over;
             sum.free += sum.over;
@@ -85,6 +95,15 @@ impl Sum {
     /// Pods that are touched or could be.
     pub(super) const fn eligible(&self) -> usize {
         self.touched() + self.free
+    }
+
+    fn add_stability(&mut self, uid: &PodUid, pod: &Pod) {
+        self.reverted += usize::from(pod.is_reverted());
+        self.control_losses = self.control_losses.max(pod.losses.before_resize);
+        let most = self.least_stable.as_ref().map_or(0, |(losses, _)| *losses);
+        if pod.losses.at_target > most && matches!(pod.stand, Stand::There { ready: None, .. }) {
+            self.least_stable = Some((pod.losses.at_target, uid.clone()));
+        }
     }
 
     /// Ten thousand pods are counted after each answer: a stand is looked at with `match`, which costs less than to compare it.
@@ -113,7 +132,7 @@ impl Sum {
             }
             Some(Fate::Taken { step: taken }) => self.lost += usize::from(step == Some(taken) && !pod.seen.older),
             Some(Fate::Skipped) => self.left += usize::from(there && !matches!(pod.stand, Stand::Back)),
-            Some(Fate::Foreign) if there && pod.seen.asks == Asks::Baseline => self.lost += 1,
+            Some(Fate::Foreign) if pod.is_reverted() => self.lost += 1,
             Some(Fate::Evicted | Fate::Foreign) => self.left += usize::from(there),
             Some(Fate::Released) | None => {}
         }

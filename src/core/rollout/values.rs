@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::pod::Aim;
+use super::reverts::writer;
 use crate::core::health::Restarts;
 use crate::core::journal::{Intent, Run};
 use crate::core::pod::PodView;
@@ -22,7 +23,7 @@ pub(super) fn is_ours(run: &Run, intent: &Intent, view: &PodView) -> Result<(), 
             let known = |is| is_known(run, (name, baseline), key, is);
             if !(known(is) || view.resize_pending.is_some() && known(given.get(key))) {
                 let shown = is.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
-                return Err(format!("somebody else set container {name} {key} to {shown}"));
+                return Err(format!("{} set container {name} {key} to {shown}", writer(view.resized_by.as_deref())));
             }
         }
     }

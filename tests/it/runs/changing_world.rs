@@ -118,7 +118,7 @@ async fn a_pod_that_somebody_else_edits_is_left_alone() {
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
         let view = sandbox.wait_until(Duration::from_mins(1), |view| resized(view).is_some()).await.unwrap();
-        let path = format!("/api/v1/namespaces/shop/pods/{}/resize", self::resized(&view).unwrap());
+        let path = format!("/api/v1/namespaces/shop/pods/{}/resize?fieldManager=tuner", self::resized(&view).unwrap());
         let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": "777m"}}}]}});
         let strategic = "application/strategic-merge-patch+json";
         sandbox.request("PATCH", &path, strategic, patch.to_string().into()).await.unwrap();
@@ -127,6 +127,8 @@ async fn a_pod_that_somebody_else_edits_is_left_alone() {
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
     assert_eq!(result.exit_code, 8);
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Foreign).count(), 1);
+    let edited = result.pods.iter().find(|pod| pod.state == PodState::Foreign).unwrap();
+    assert_eq!(edited.message, "field manager \"tuner\" set container app requests.cpu to 777m");
     let foreign = stage.cpus().into_iter().filter(|(asked, has)| asked == "777m" && has == "777m").count();
     assert_eq!(foreign, 1, "{:?}", stage.cpus());
     // And it is not rolled back either.
@@ -252,4 +254,30 @@ async fn time_in_which_the_process_stood_still_fails_no_pod() {
         assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence), "stopped at {moment:?}");
         assert!(stage.all_have("150m"), "{:?}", stage.cpus());
     }
+}
+
+#[rstest::rstest]
+#[case::recovered(37, "256Mi", (0, 11, 0))]
+#[case::still_too_low(37, "160Mi", (3, 0, 1))]
+#[case::stale_pod_cgroup(34, "256Mi", (3, 0, 0))]
+#[tokio::test(start_paused = true)]
+async fn raising_the_memory_limit_of_crash_looping_pods(
+    #[case] minor: u32,
+    #[case] limit: &str,
+    #[case] want: (u8, usize, usize),
+) {
+    let mut config = SandboxConfig::default();
+    config.version.minor = minor;
+    let manifest =
+        super::stage::WEB.replace("{labels:", "{annotations: {sandbox.kapr.dev/startup-memory: 200Mi}, labels:");
+    let stage = Stage::with(config, &manifest, 0).await;
+    let looping = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
+        view.list("pods", NAMESPACE).iter().filter(|pod| pod.to_string().contains("CrashLoopBackOff")).count() == 11
+    });
+    looping.await.unwrap();
+    let adopt = Policy { persist: kapr::core::persist::Persist::Adopt, ..policy() };
+    let result = stage.actor("ann").act(Wish::Rollout(&format!("app=limits.memory={limit}"), adopt)).await.unwrap();
+    let ready = stage.sandbox.view().ready_pods(NAMESPACE, "web");
+    let denied = stage.record().await.folded.denied.len();
+    assert_eq!((result.exit_code, ready, denied), want, "{:?}", result.conclusion);
 }
