@@ -41,7 +41,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         && ending.is_validated()
         && choose::takes_all(&rollout.run, &rollout.sum)
     {
-        pods.extend(left_out(rollout, observation));
+        pods.extend(left_out(rollout, observation).chain(replacements(rollout, observation)));
     }
     // After a rollback a pod that was left out is back like the others.
     let validated = matches!(conclusion, Conclusion::Ended(ending) if ending.is_validated());
@@ -289,6 +289,20 @@ pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, intent: &Intent) -> Po
     };
     let before = Arc::clone(&intent.baseline);
     PodResult { name: intent.name.clone(), uid: uid.0.as_ref().into(), state, message, before }
+}
+
+/// Ready pods that the adopted template created with the values, such as the one of `--verify-startup=replace`.
+fn replacements<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl Iterator<Item = PodResult> + 'a {
+    let is_checked = rollout.run.adoption.is_some() && rollout.run.startup == Some(StartupCheck::Passed);
+    let is_new = move |pod: &Pod| is_checked && pod.fate.is_none() && pod.seen.ready && pod.seen.asks == Asks::Target;
+    let pods = rollout.pods.iter().filter(move |(_, pod)| is_new(pod)).filter_map(|(uid, _)| observation.pods.get(uid));
+    pods.map(|pod| PodResult {
+        name: pod.name.clone(),
+        uid: pod.uid.0.as_ref().into(),
+        state: PodState::Ready,
+        message: "created with the values".to_owned(),
+        before: Arc::default(),
+    })
 }
 
 /// Pods that are there and could not be given the values. Who is of an older template was left out on purpose.

@@ -7,6 +7,7 @@ use kapr::core::adopt::request::AdoptRequest;
 use kapr::core::evidence::CheckResult::{Failed, NotChecked, Passed};
 use kapr::core::persist::Persist;
 use kapr::core::policy::Policy;
+use kapr::core::rollout::event::PodState;
 use kapr::core::rollout::observation::Command;
 use kapr::core::rollout::outcome::RunResult;
 use kapr::core::startup::StartupMode::{self, Pod, Replace};
@@ -79,6 +80,7 @@ async fn a_harmless_cut_passes(#[values((Pod, 2), (Replace, 1))] case: (StartupM
     assert_eq!((result.exit_code, result.checks.startup, result.startup_untested), (0, Passed, false), "{result:?}");
     assert_limits(&stage, "110Mi", "110Mi");
     assert_eq!(uids(&stage).intersection(&before).count(), survivors);
+    assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Ready).count(), 2);
 }
 
 #[rstest]
