@@ -57,7 +57,9 @@ fn newer(bytes: &[u8]) -> Option<String> {
 pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>), String> {
     let mut room = MOST_UNPACKED;
     let folded = match data.get(FOLDED) {
-        Some(bytes) => unpack::<Folded>(bytes, &mut room).map_err(|e| format!("key {FOLDED}: {e}"))?,
+        Some(bytes) => unpack::<Folded>(bytes, &mut room).map_err(|error| {
+            data.values().next().and_then(|first| newer(first)).unwrap_or_else(|| format!("key {FOLDED}: {error}"))
+        })?,
         None => Folded::default(),
     };
     let keys = data.keys().filter(|key| number(key).is_some()).cloned().collect::<Vec<_>>();

@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::core::analysis::source::LabelNames;
 use crate::core::policy::Policy;
+use crate::core::startup::StartupMode;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -18,6 +19,8 @@ struct Settings {
     label_names: LabelNames,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     allow_unhealthy: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    verify_startup: Option<StartupMode>,
 }
 
 pub fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
@@ -27,12 +30,15 @@ pub fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok,
     let header_files = std::mem::take(&mut prometheus.header_files);
     let label_names = std::mem::take(&mut prometheus.label_names);
     let allow_unhealthy = std::mem::take(&mut policy.allow_unhealthy);
-    Settings { policy, header_files, label_names, allow_unhealthy }.serialize(serializer)
+    let verify_startup = policy.verify_startup.take();
+    Settings { policy, header_files, label_names, allow_unhealthy, verify_startup }.serialize(serializer)
 }
 
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Policy, D::Error> {
-    let Settings { mut policy, header_files, label_names, allow_unhealthy } = Settings::deserialize(deserializer)?;
+    let Settings { mut policy, header_files, label_names, allow_unhealthy, verify_startup } =
+        Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;
+    policy.verify_startup = verify_startup;
     policy.analysis.prometheus.header_files.extend(header_files);
     if !label_names.is_default() {
         policy.analysis.prometheus.label_names = label_names;
