@@ -10,6 +10,8 @@ mod captured;
 #[cfg(test)]
 mod cluster_edge;
 #[cfg(test)]
+mod compatibility;
+#[cfg(test)]
 mod connect;
 #[cfg(test)]
 mod contract;

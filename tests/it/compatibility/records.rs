@@ -1,0 +1,37 @@
+//! Records of each format, as the binary of commit `b6f6671` wrote them: the ConfigMap's values, decompressed.
+
+use std::collections::BTreeMap;
+
+use kapr::core::history::chapters;
+use kapr::core::journal::{Append, Folded, Record};
+use kapr::core::status::Operator;
+use rstest::rstest;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// Parses a stored value, and checks that writing it back loses and adds nothing.
+fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> T {
+    let parsed = T::deserialize(stored).unwrap();
+    assert_eq!(&serde_json::to_value(&parsed).unwrap(), stored);
+    parsed
+}
+
+#[rstest]
+#[case(1, &["RolledBack", "ValidatedWithoutPersistence", "Superseded", "ValidatedWithoutPersistence"], 1)]
+#[case(2, &["Aborted"], 0)]
+#[case(3, &["RolledBack"], 0)]
+#[case(4, &["ValidatedWithoutPersistence"], 0)]
+fn a_stored_record_is_read_completely(#[case] format: u32, #[case] outcomes: &[&str], #[case] denied: usize) {
+    let text = std::fs::read_to_string(format!("tests/fixtures/records/format-{format}.json")).unwrap();
+    let mut data = serde_json::from_str::<BTreeMap<String, Value>>(&text).unwrap();
+    let folded = data.remove("folded").as_ref().map(round_trip::<Folded>).unwrap_or_default();
+    let appends = data.values().map(round_trip::<Append>).collect::<Vec<_>>();
+    let rewritten = appends.iter().map(|append| Append::new(append.at, append.by.clone(), append.entries.clone()));
+    assert_eq!(rewritten.map(|append| append.schema).max(), Some(format));
+
+    let record = Record::fold(folded, appends).unwrap();
+    let runs = chapters(&record, &Operator::Nobody, jiff::Timestamp::UNIX_EPOCH);
+    assert_eq!(runs.iter().map(|run| run.state).collect::<Vec<_>>(), outcomes);
+    assert_eq!(record.folded.denied.len(), denied);
+}

@@ -1,0 +1,153 @@
+//! The field names and enum values of everything that is serialized, read from the source so that rare outputs are covered too.
+//!
+//! Each line of the pinned file is the set of names of one type, variant, `json!` object or code table. It has no Rust names or paths, so
+//! moves and renames leave it alone. Append new lines; never change an existing one.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use heck::{ToKebabCase as _, ToLowerCamelCase as _};
+use regex::Regex;
+use syn::visit::{self, Visit};
+use syn::{Attribute, Fields, Ident};
+
+const PINNED: &str = "tests/fixtures/wire-names.txt";
+
+type Names = BTreeSet<String>;
+
+#[derive(Default)]
+struct Collector {
+    groups: BTreeSet<Names>,
+    /// In this file, `json!` builds output and not an API request.
+    prints: bool,
+}
+
+/// The comma-separated arguments of `#[NAME(…)]`.
+fn arguments(attributes: &[Attribute], name: &str) -> Vec<String> {
+    let lists =
+        attributes.iter().filter(|one| one.path().is_ident(name)).filter_map(|one| one.meta.require_list().ok());
+    let text = lists.map(|list| list.tokens.to_string()).collect::<Vec<_>>().join(",");
+    text.replace([' ', '"'], "").split(',').map(str::to_owned).collect()
+}
+
+fn has(attributes: &[Attribute], name: &str, argument: &str) -> bool {
+    arguments(attributes, name).iter().any(|one| one.rsplit("::").next() == Some(argument))
+}
+
+fn serde_option(attributes: &[Attribute], key: &str) -> Option<String> {
+    arguments(attributes, "serde").iter().find_map(|one| Some(one.strip_prefix(key)?.strip_prefix('=')?.to_owned()))
+}
+
+fn wire_name(ident: &Ident, attributes: &[Attribute], rule: Option<&str>) -> String {
+    let name = ident.to_string();
+    serde_option(attributes, "rename").unwrap_or_else(|| match rule {
+        None => name,
+        Some("camelCase") => name.to_lower_camel_case(),
+        Some("kebab-case") => name.to_kebab_case(),
+        Some("lowercase") => name.to_lowercase(),
+        Some(other) => panic!("unsupported rename rule {other}"),
+    })
+}
+
+fn field_names(fields: &Fields, rule: Option<&str>) -> Names {
+    let named =
+        fields.iter().filter(|field| !has(&field.attrs, "serde", "skip") && !has(&field.attrs, "serde", "flatten"));
+    named.filter_map(|field| Some(wire_name(field.ident.as_ref()?, &field.attrs, rule))).collect()
+}
+
+fn string(expression: &syn::Expr) -> Option<String> {
+    let syn::Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) = expression else { return None };
+    Some(text.value())
+}
+
+impl Visit<'_> for Collector {
+    fn visit_item_mod(&mut self, item: &syn::ItemMod) {
+        if !has(&item.attrs, "cfg", "test") {
+            visit::visit_item_mod(self, item);
+        }
+    }
+
+    fn visit_item_struct(&mut self, item: &syn::ItemStruct) {
+        if has(&item.attrs, "derive", "Serialize") {
+            self.groups.insert(field_names(&item.fields, serde_option(&item.attrs, "rename_all").as_deref()));
+        }
+    }
+
+    fn visit_item_enum(&mut self, item: &syn::ItemEnum) {
+        if !has(&item.attrs, "derive", "Serialize") || has(&item.attrs, "serde", "untagged") {
+            return;
+        }
+        let [tag, rule, field_rule] =
+            ["tag", "rename_all", "rename_all_fields"].map(|key| serde_option(&item.attrs, key));
+        let name = |variant: &syn::Variant| {
+            format!(
+                "{}={}",
+                tag.as_deref().unwrap_or_default(),
+                wire_name(&variant.ident, &variant.attrs, rule.as_deref())
+            )
+        };
+        self.groups.insert(item.variants.iter().map(name).collect());
+        for variant in item.variants.iter().filter(|variant| matches!(variant.fields, Fields::Named(_))) {
+            let rule = serde_option(&variant.attrs, "rename_all").or_else(|| field_rule.clone());
+            self.groups
+                .insert(field_names(&variant.fields, rule.as_deref()).into_iter().chain([name(variant)]).collect());
+        }
+    }
+
+    fn visit_macro(&mut self, call: &syn::Macro) {
+        if self.prints && call.path.segments.last().is_some_and(|last| last.ident == "json") {
+            let (entry, text) = (Regex::new(r#""(\w+)" :(?: "(\w+)")?"#).unwrap(), call.tokens.to_string());
+            let name = |found: regex::Captures<'_>| {
+                found.iter().skip(1).flatten().map(|part| part.as_str()).collect::<Vec<_>>().join("=")
+            };
+            self.groups.insert(entry.captures_iter(&text).map(name).collect());
+        }
+    }
+
+    /// `out["key"] = …`
+    fn visit_expr_assign(&mut self, assign: &syn::ExprAssign) {
+        if let (true, syn::Expr::Index(target)) = (self.prints, &*assign.left) {
+            self.groups.insert(string(&target.index).into_iter().collect());
+        }
+        visit::visit_expr_assign(self, assign);
+    }
+
+    /// A table of codes, such as the reasons why a pod is ineligible.
+    fn visit_expr_match(&mut self, table: &syn::ExprMatch) {
+        let codes = table.arms.iter().filter_map(|arm| string(&arm.body)).collect::<Names>();
+        if !self.prints && codes.len() >= 4 && codes.iter().all(|code| !code.is_empty() && !code.contains(' ')) {
+            self.groups.insert(codes);
+        }
+        visit::visit_expr_match(self, table);
+    }
+}
+
+fn collect(path: &Path, collector: &mut Collector) {
+    if path.ends_with("sandbox") || path.to_string_lossy().contains("test") {
+        return;
+    }
+    if path.is_dir() {
+        path.read_dir().unwrap().for_each(|entry| collect(&entry.unwrap().path(), collector));
+    } else if path.extension().is_some_and(|extension| extension == "rs") {
+        collector.prints = ["src/render", "src/commands", "src/error.rs"].iter().any(|folder| path.starts_with(folder));
+        collector.visit_file(&syn::parse_file(&std::fs::read_to_string(path).unwrap()).unwrap());
+    }
+}
+
+/// The groups that no group of `within` contains, one per line.
+fn missing(groups: &BTreeSet<Names>, within: &BTreeSet<Names>) -> String {
+    let missing = groups.iter().filter(|group| !group.is_empty() && !within.iter().any(|other| group.is_subset(other)));
+    missing.map(|group| group.iter().cloned().collect::<Vec<_>>().join(" ") + "\n").collect()
+}
+
+#[test]
+fn serialized_names_are_unchanged() {
+    let mut collector = Collector::default();
+    collect(Path::new("src"), &mut collector);
+    let pinned = std::fs::read_to_string(PINNED).unwrap();
+    let pinned = pinned.lines().map(|line| line.split(' ').map(str::to_owned).collect()).collect();
+
+    let (lost, new) = (missing(&pinned, &collector.groups), missing(&collector.groups, &pinned));
+    assert!(lost.is_empty(), "keep these names, with #[serde(rename)] if necessary:\n{lost}");
+    assert!(new.is_empty(), "append these lines to {PINNED}:\n{new}");
+}
