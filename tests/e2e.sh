@@ -15,7 +15,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 kube=${KAPR_KUBE_DIR:-$PWD/../shared/kube}
-export KAPR_KUBE_DIR=$kube
+export KAPR_KUBE_DIR=$kube CARGO_TERM_COLOR=never
 parts=()
 while [ $# -gt 0 ]; do
   case $1 in
@@ -24,15 +24,16 @@ while [ $# -gt 0 ]; do
     *) echo "tests/e2e.sh: no part $1 (1.37, 1.34, 1.38, alone)" >&2; exit 2 ;;
   esac
 done
+more=("$@")
 [ ${#parts[@]} -gt 0 ] || parts=(1.38 1.37 1.34 alone)
 
 if [ ! -x "$kube/cluster" ] || [ "$(id -u)" != 0 ]; then
-  echo "skipped: no cluster (needs root and $kube/cluster; KAPR_KUBE_DIR names another folder)" >&2
-  exit 0
+  echo "tests/e2e.sh: no cluster (needs root and $kube/cluster; KAPR_KUBE_DIR names another folder)" >&2
+  exit 2
 fi
 if ! cargo nextest --version >/dev/null 2>&1; then
-  echo "skipped: no cargo-nextest, which keeps tests apart that disturb each other (cargo install cargo-nextest)" >&2
-  exit 0
+  echo "tests/e2e.sh: no cargo-nextest, which keeps tests apart that disturb each other (cargo install cargo-nextest)" >&2
+  exit 2
 fi
 
 # Built before, so that no cluster waits for the compiler.
@@ -62,8 +63,7 @@ KAPR_E2E_IMAGE=$(release/image e2e "$folder" "$arch=target/debug/kubectl-kapr")
 export KAPR_E2E_IMAGE
 cargo build -q
 
-# up PART VERSION [OPTION…]: a node, made known to the tests. Fails where there is none: tests that find no cluster are
-# skipped, which must not pass here.
+# up PART VERSION [OPTION…]: a node, made known to the tests.
 up() {
   local dir=$folder/$1 minor=${2%%-*}
   minor=${minor%.*}
@@ -88,45 +88,44 @@ prometheus() {
   export KAPR_TEST_PROMETHEUS
 }
 
-# A test may try again (.config/nextest.toml): a node that was starved for a moment tells nothing. The summary
-# says which had to.
-tests() { cargo nextest run --no-fail-fast --no-tests pass "$@"; }
+# tests THREADS FILTER: runs the ignored tests that match; no match is a failure. A test may be retried (.config/nextest.toml),
+# because the node can be starved for a moment. Retried tests are appended to the file that KAPR_E2E_RETRIED names.
+tests() {
+  cargo nextest run --test it --run-ignored only --no-fail-fast --no-tests "$no_tests" --test-threads "$1" -E "$2" "${more[@]}"
+}
 
-real='(test(/^e2e::/) or test(/^cluster_edge::/) or test(/^contract::on_a_real_cluster/))'
-alone='test(/^e2e::(kills|outage|room|evict::controllers)::/)'
-analysis='(test(/^e2e::analysis::/) or test(/^contract::on_a_real_cluster::prometheus/))'
-controllers='test(/^e2e::evict::controllers::/)'
-# What a version can change: how the API server and the kubelet take a resize, and what a controller makes of a template.
-# The rest is the product's own, and the newest version is enough.
-versions='test(/^contract::/) or test(/^cluster_edge::/) or test(/^e2e::(adopt|delivered|kinds|restarts|startup|whole_pod)::/)'
-# Tests that there are for an older version only.
-only='test(/^e2e::(argo|evict|job)::/) or test(/_v1_37$/) or test(/_where_there_are_no_such_policies::/)'
-older="$real and ($versions or $only) - $alone - $analysis"
+# Each test has its Kubernetes version in its name. These groups only say what else a test needs.
+exclusive='test(/^e2e::(kills|outage|room|evict::controllers)::/)'
+metrics='(test(/^e2e::analysis::/) or test(/^contract::prometheus/))'
+every_version='test(/^cluster_edge::/)'
+
+# A filter of the caller need not match in every group, but must match somewhere.
+no_tests=fail
+if [ ${#more[@]} -gt 0 ]; then no_tests=pass; fi
 
 part() {
   local name=$1 failed=0
-  shift
   case $name in
     1.38)
       up "$name" 1.38.0-rc.0 || return 1
-      tests --test-threads 4 -E "$real - test(/V1_3[47]/) - $alone - $analysis" "$@" || failed=1
+      tests 4 "not test(/V1_3[47]/) - $exclusive - $metrics" || failed=1
       ;;
     1.37)
       up "$name" 1.37.2 --argocd --eviction-controllers || return 1
       "$kube/cluster" stop eviction-controllers --dir "$folder/$name"
-      tests --test-threads 4 -E "$older - test(/[Vv]1_3[48]/)" "$@" || failed=1
-      tests --test-threads 1 -E "$controllers" "$@" || failed=1
+      tests 4 "(test(/V1_37/) or $every_version) - $exclusive" || failed=1
+      tests 1 "test(/V1_37/) and $exclusive" || failed=1
       ;;
     1.34)
       up "$name" 1.34.4 --flux || return 1
-      tests --test-threads 4 -E "$older - test(/[Vv]1_3[78]/)" "$@" || failed=1
-      tests --test-threads 1 -E "$alone and test(/V1_34/) - test(/^e2e::kills::/)" "$@" || failed=1
+      tests 4 "(test(/V1_34/) or $every_version) - $exclusive" || failed=1
+      tests 1 "test(/V1_34/) and $exclusive" || failed=1
       ;;
     alone)
       up "$name" 1.38.0-rc.0 --prometheus || return 1
       prometheus "$name" || return 1
-      tests --test-threads 1 -E "$alone and test(/V1_38/)" "$@" || failed=1
-      tests --test-threads 4 -E "$analysis - test(/V1_3[47]/)" "$@" || failed=1
+      tests 1 "$exclusive - test(/V1_3[47]/)" || failed=1
+      tests 4 "$metrics - test(/V1_3[47]/)" || failed=1
       ;;
   esac
   "$kube/cluster" down --dir "$folder/$name"
@@ -138,13 +137,12 @@ track() {
   local name result failed=0
   for name in "$@"; do
     result=passed
-    (part "$name" "${more[@]}") </dev/null >"$folder/$name.log" 2>&1 || { result=FAILED; failed=1; }
+    (part "$name") </dev/null >"$folder/$name.log" 2>&1 || { result=FAILED; failed=1; }
     printf -- '--- %s: %s after %s s\n%s\n' "$name" "$result" "$SECONDS" "$(cat "$folder/$name.log")"
   done
   return $failed
 }
 
-more=("$@")
 beside=() # runs beside the rest
 rest=()
 for name in "${parts[@]}"; do
@@ -161,4 +159,6 @@ failed=0
 for child in "${children[@]}"; do
   wait "$child" || failed=1
 done
+awk '$1 == "TRY" && $2 == 2 {print $NF}' "$folder"/*.log | sort -u >>"${KAPR_E2E_RETRIED:-/dev/null}"
+grep -qE 'Starting [1-9]' "$folder"/*.log || { echo "tests/e2e.sh: no test ran" >&2; failed=1; }
 exit $failed

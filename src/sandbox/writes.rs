@@ -212,7 +212,10 @@ fn finish(world: &mut World, ask: &Ask, old: &Arc<Value>, mut written: Value, dr
     }
     let new_uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
     if let Some(uid) = new_uid.filter(|uid| old["metadata"]["uid"] != **uid) {
-        let cause = Cause::invalid("metadata.uid", uid, "field is immutable");
+        let mut cause = Cause::invalid("metadata.uid", uid, "field is immutable");
+        if world.minor() >= 38 {
+            "Invalid value: null: field is immutable".clone_into(&mut cause.message);
+        }
         return Err(Failure::invalid(kind.group, kind.kind, name, &[cause]));
     }
     let owners = written["metadata"]["managedFields"].clone();

@@ -1,7 +1,6 @@
 //! Connecting to a real API server, and the rights it gives: only RBAC itself can say what docs/rbac.yaml is worth.
 //! Runs when `KAPR_TEST_KUBECONFIG` names a kubeconfig of a cluster administrator.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use k8s_openapi::api::core::v1::Namespace;
@@ -14,12 +13,8 @@ use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
-fn kubeconfig() -> Option<PathBuf> {
-    let path = std::env::var_os("KAPR_TEST_KUBECONFIG").map(PathBuf::from);
-    if path.is_none() {
-        writeln!(std::io::stderr(), "skipped: no cluster (KAPR_TEST_KUBECONFIG is not set)").unwrap();
-    }
-    path
+fn kubeconfig() -> PathBuf {
+    std::env::var_os("KAPR_TEST_KUBECONFIG").expect("tests/e2e.sh sets KAPR_TEST_KUBECONFIG").into()
 }
 
 async fn connect(kubeconfig: &std::path::Path, change: impl FnOnce(&mut ConnectOptions)) -> Connection {
@@ -29,8 +24,9 @@ async fn connect(kubeconfig: &std::path::Path, change: impl FnOnce(&mut ConnectO
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 async fn the_server_knows_us_and_whom_we_impersonate() {
-    let Some(kubeconfig) = kubeconfig() else { return };
+    let kubeconfig = kubeconfig();
     let connection = connect(&kubeconfig, |_| ()).await;
     let version = server_version(&connection.read).await.unwrap();
     assert_eq!(serves_resize(&connection.read).await.unwrap(), version.supports_resize());
@@ -91,8 +87,9 @@ async fn bind(admin: &Connection, namespace: &str, role: &str, user: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 async fn a_namespace_admin_lacks_the_resize_until_the_document_is_applied() {
-    let Some(kubeconfig) = kubeconfig() else { return };
+    let kubeconfig = kubeconfig();
     let admin = connect(&kubeconfig, |_| ()).await;
     let name = format!("kapr-edge-{}", std::process::id());
     let namespaces: Api<Namespace> = Api::all(admin.write.clone());

@@ -185,11 +185,3 @@ fn the_same_binary_gives_the_same_archive() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     assert_eq!(std::fs::read(pack("linux", one.path())).unwrap(), std::fs::read(pack("linux", two.path())).unwrap());
 }
-
-/// For krew's own tools (`.ci/run`): the manifest as the index would get it, in the folder that `KAPR_KREW_OUT` names.
-#[test]
-fn the_filled_in_manifest_is_written_on_request() {
-    if let Some(folder) = std::env::var_os("KAPR_KREW_OUT") {
-        std::fs::write(Path::new(&folder).join("kapr.yaml"), rendered()).unwrap();
-    }
-}

@@ -155,8 +155,15 @@ mod tests {
         }
 
         #[test]
-        fn anything_else_is_no_literal(text in "\\PC{0,20}") {
-            let _ = read(&text);
+        fn trailing_text_is_rejected(block in any_block(), text in "[!-~]\\PC{0,20}") {
+            let literal = blocks(&BTreeMap::from([("app".to_owned(), block)]));
+            prop_assert!(read(&literal).is_some());
+            prop_assert_eq!(read(&(literal + &text)), None);
+        }
+
+        #[test]
+        fn an_unterminated_map_is_rejected(text in "\\{[^}]{0,20}") {
+            prop_assert_eq!(read(&text), None);
         }
     }
 

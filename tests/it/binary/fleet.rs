@@ -143,7 +143,15 @@ fn left_for_one(log: &[Seen]) -> Vec<String> {
         seen.path.ends_with("w7") || seen.path.contains("w7-") || seen.query.contains("app%3Dw7") || names(seen)
     });
     let own = own.filter(|seen| !seen.path.ends_with("/resize") || seen.query.contains("dryRun"));
-    own.map(|seen| format!("{} {}", seen.method, seen.path)).collect()
+    let mut requests = own.map(|seen| format!("{} {}", seen.method, seen.path)).collect::<Vec<_>>();
+    // The lease is acquired and released. Health probes and renewals in between depend on wall time.
+    let mut lease_writes = 0;
+    requests.retain(|request| {
+        let is_write = request.contains("/leases") && !request.starts_with("GET");
+        lease_writes += usize::from(is_write);
+        !request.contains("/leases") || is_write && lease_writes <= 2
+    });
+    requests
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -35,11 +35,8 @@ pub async fn on_sandbox(version: Version, case: &str, run: impl AsyncFnOnce(&Clu
     run(&cluster).await;
 }
 
-pub async fn on_real(case: &str, run: impl AsyncFnOnce(&Cluster)) {
-    let Some(path) = std::env::var_os("KAPR_TEST_KUBECONFIG") else {
-        eprintln!("skipped: no cluster (KAPR_TEST_KUBECONFIG is not set)");
-        return;
-    };
+pub async fn on_real(version: Version, case: &str, run: impl AsyncFnOnce(&Cluster)) {
+    let path = std::env::var_os("KAPR_TEST_KUBECONFIG").expect("tests/e2e.sh sets KAPR_TEST_KUBECONFIG");
     let _ = rustls::crypto::ring::default_provider().install_default();
     let kubeconfig = Kubeconfig::read_from(path).expect("KAPR_TEST_KUBECONFIG names a kubeconfig");
     let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
@@ -49,6 +46,7 @@ pub async fn on_real(case: &str, run: impl AsyncFnOnce(&Cluster)) {
     config.default_retry = false;
     let client = kube::Client::try_from(config).expect("a client");
     let cluster = Cluster::open(client, case, Arc::new(SystemClock::default()), None).await;
+    assert_eq!(cluster.minor, version.minor, "KAPR_TEST_KUBECONFIG names a cluster of another version");
     let outcome = std::panic::AssertUnwindSafe(run(&cluster)).catch_unwind().await;
     // Also after a failure: what a case leaves behind takes room from the others.
     let namespaces: Api<Namespace> = Api::all(cluster.client.clone());

@@ -56,10 +56,7 @@ async fn lower_until_refused(cluster: &Cluster) -> (Value, Vec<Value>) {
 }
 
 pub async fn watch_too_old(cluster: &Cluster) {
-    let Some(sandbox) = &cluster.sandbox else {
-        eprintln!("skipped: a real server is not made to forget its log");
-        return;
-    };
+    let sandbox = cluster.sandbox.as_ref().expect("a sandbox case");
     let old = version(&cluster.pod("a", json!({})).await).to_owned();
     cluster.resize("a", &json!({"metadata": {}})).await.expect("nothing changes");
     sandbox.apply_yaml("{apiVersion: v1, kind: ConfigMap, metadata: {name: later}}").await.expect("a later write");

@@ -13,12 +13,6 @@ pub const B: &str = "b.example.com/x";
 pub const LAST: &str = "imperative-eviction.k8s.io/evictor";
 const APPLY: &str = "application/apply-patch+yaml";
 
-/// Whether the cluster has the API, and nobody but the case writes these objects: from 1.38 on its own controllers do. Called by
-/// each case: elsewhere there is nothing to show.
-pub fn lacks_controllers(cluster: &Cluster) -> bool {
-    cluster.minor == 37 || cluster.minor > 37 && cluster.sandbox.is_some()
-}
-
 pub fn path(cluster: &Cluster, rest: &str) -> String {
     format!("{GROUP}/namespaces/{}/{rest}", cluster.namespace)
 }
@@ -123,9 +117,6 @@ pub async fn lifecycle_discovery(cluster: &Cluster) {
 }
 
 pub async fn eviction_requests(cluster: &Cluster) {
-    if !lacks_controllers(cluster) {
-        return;
-    }
     let request = |requester: &str, uid: &str| {
         let spec =
             json!({"target": {"pod": {"name": "web", "uid": uid}}, "requester": requester, "intent": "Eviction"});
@@ -158,9 +149,6 @@ pub async fn eviction_requests(cluster: &Cluster) {
 }
 
 pub async fn first_status_of_an_eviction(cluster: &Cluster) {
-    if !lacks_controllers(cluster) {
-        return;
-    }
     apply(cluster, "e", "driver", json!({"spec": target()})).await.expect("an Eviction");
     let waiting = ["Inactive", "Inactive", "Inactive"];
     let active = ["Active", "Inactive", "Inactive"];
@@ -192,9 +180,6 @@ pub async fn first_status_of_an_eviction(cluster: &Cluster) {
 }
 
 pub async fn reports_of_a_responder(cluster: &Cluster) {
-    if !lacks_controllers(cluster) {
-        return;
-    }
     let start = begun(cluster).await;
     let say = |name: &'static str, fields: Value| apply(cluster, "e/status", "mine", report(name, fields));
     let (early, late, now) = (time(-20), time(40), time(0));
@@ -221,9 +206,6 @@ pub async fn reports_of_a_responder(cluster: &Cluster) {
 }
 
 pub async fn turns_of_responders(cluster: &Cluster) {
-    if !lacks_controllers(cluster) {
-        return;
-    }
     let start = begun(cluster).await;
     let first = Some(start.as_str());
     let now = time(0);
@@ -253,9 +235,6 @@ pub async fn turns_of_responders(cluster: &Cluster) {
 }
 
 pub async fn field_managers(cluster: &Cluster) {
-    if !lacks_controllers(cluster) {
-        return;
-    }
     begun(cluster).await;
     let at = format!(".status.responders[name=\"{A}\"]");
     let other = report(A, json!({"startTime": time(5)}));
@@ -285,9 +264,6 @@ pub async fn field_managers(cluster: &Cluster) {
 }
 
 pub async fn evictions_go_with_their_requests(cluster: &Cluster) {
-    if !lacks_controllers(cluster) {
-        return;
-    }
     let spec = json!({"target": target()["target"], "requester": "kapr.dev/cli", "intent": "Eviction"});
     let request = cluster.create(named("EvictionRequest", "r", json!({"spec": spec}))).await.expect("a request");
     let owner = json!({"apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "EvictionRequest", "name": "r",

@@ -26,17 +26,16 @@ use crate::metrics::{Inside, by_url};
 
 const LOOKBACK: Duration = Duration::from_secs(30);
 
-/// `None` where there is no Prometheus to ask: said, not hidden.
-fn prometheus(cluster: &Cluster) -> Option<Prometheus> {
+fn prometheus(cluster: &Cluster) -> Prometheus {
     if let Some(sandbox) = &cluster.sandbox {
         sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
-        return Some(Inside::prometheus(sandbox));
+        return Inside::prometheus(sandbox);
     }
-    let url = std::env::var("KAPR_TEST_PROMETHEUS").ok();
-    if url.is_none() {
-        eprintln!("skipped: no Prometheus (KAPR_TEST_PROMETHEUS is not set)");
-    }
-    Some(by_url(&url?, |_| {}))
+    by_url(&real_url(), |_| {})
+}
+
+fn real_url() -> String {
+    std::env::var("KAPR_TEST_PROMETHEUS").expect("tests/e2e.sh sets KAPR_TEST_PROMETHEUS")
 }
 
 /// Pods of a StatefulSet `work`, each with what it does and its CPU limit.
@@ -124,7 +123,7 @@ async fn now(prometheus: &Prometheus) -> Timestamp {
 }
 
 pub async fn prometheus_errors(cluster: &Cluster) {
-    let Some(prometheus) = prometheus(cluster) else { return };
+    let prometheus = prometheus(cluster);
     let at = now(&prometheus).await;
     for query in ["up{", "", "up[300s"] {
         let problem = prometheus.ask(query, at).await.expect_err("no query").problem;
@@ -140,7 +139,7 @@ pub async fn prometheus_errors(cluster: &Cluster) {
 }
 
 pub async fn prometheus_counters(cluster: &Cluster) {
-    let Some(prometheus) = prometheus(cluster) else { return };
+    let prometheus = prometheus(cluster);
     let limit = |cpu: &str| json!({"cpu": cpu, "memory": "16Mi"});
     cluster.pod_of(worker("work-0", &bursts(6), "120m", &limit("20m"))).await;
     cluster.pod_of(worker("work-1", &bursts(1), "20m", &limit("400m"))).await;
@@ -165,7 +164,7 @@ pub async fn prometheus_counters(cluster: &Cluster) {
 }
 
 pub async fn prometheus_over_a_resize(cluster: &Cluster) {
-    let Some(prometheus) = prometheus(cluster) else { return };
+    let prometheus = prometheus(cluster);
     cluster.pod_of(worker("work-0", &bursts(6), "120m", &json!({"cpu": "500m", "memory": "16Mi"}))).await;
     let (before, _) = wait(cluster, &prometheus, |states| value(states).is_some()).await;
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "40m"}}}]}});
@@ -178,7 +177,7 @@ pub async fn prometheus_over_a_resize(cluster: &Cluster) {
 }
 
 pub async fn prometheus_after_a_restart(cluster: &Cluster) {
-    let Some(prometheus) = prometheus(cluster) else { return };
+    let prometheus = prometheus(cluster);
     let mut pod = worker("work-0", &bursts(6), "120m", &json!({"cpu": "100m", "memory": "16Mi"}));
     pod["spec"]["containers"][0]["resizePolicy"] =
         json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
@@ -202,10 +201,7 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
 
 /// A pod in the node's network is a way to what listens on the node's own address. The sandbox has no port-forward.
 pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
-    let (None, Ok(url)) = (&cluster.sandbox, std::env::var("KAPR_TEST_PROMETHEUS")) else {
-        eprintln!("skipped: needs a real cluster and its Prometheus (KAPR_TEST_PROMETHEUS)");
-        return;
-    };
+    let url = real_url();
     let port: u16 = url.rsplit(':').next().and_then(|port| port.trim_end_matches('/').parse().ok()).expect("a port");
     let mut pod = worker("way-0", "exec sleep 100000", "0", &json!({"memory": "16Mi"}));
     pod["metadata"]["labels"] = json!({"app": "way"});

@@ -1,7 +1,5 @@
-//! The contract suite: what kapr relies on of the Kubernetes API, written once and run against the sandbox always and
-//! against a real cluster when `KAPR_TEST_KUBECONFIG` names one. A difference is a bug of the sandbox. Cases are told
-//! the version they run on; nothing else may tell the two apart, except that what only the sandbox can provoke is
-//! skipped on a real cluster, visibly.
+//! The contract suite: the Kubernetes behavior that kapr relies on, tested against the sandbox and against real clusters. A difference
+//! is a bug in the sandbox. The table below says where each case runs; a case never skips itself.
 
 mod cluster;
 mod driven;
@@ -15,48 +13,66 @@ mod refusals;
 mod resizes;
 mod templates;
 
-/// Runs each case on the sandbox in two versions and on the real cluster.
+/// Generates `CASE::sandbox::VERSION` and `CASE::real::VERSION` for each case.
 macro_rules! contract {
-    ($($subject:ident: $($case:ident),+;)+) => {
-        mod on_the_sandbox_1_37 {
-            $($(#[tokio::test(start_paused = true)]
-            async fn $case() {
-                super::cluster::on_sandbox(kapr::sandbox::Version::V1_37, stringify!($case), super::$subject::$case).await;
-            })+)+
-        }
-        mod on_the_sandbox_1_34 {
-            $($(#[tokio::test(start_paused = true)]
-            async fn $case() {
-                super::cluster::on_sandbox(kapr::sandbox::Version::V1_34, stringify!($case), super::$subject::$case).await;
-            })+)+
-        }
-        mod on_a_real_cluster {
-            $($(#[tokio::test]
-            async fn $case() {
-                super::cluster::on_real(stringify!($case), super::$subject::$case).await;
-            })+)+
+    ($(sandbox $sandbox:tt real $real:tt { $($subject:ident: $($case:ident),+;)+ })+) => {
+        $($($(contract!(@case $subject $case $sandbox $real);)+)+)+
+    };
+    (@case $subject:ident $case:ident [$($sandbox:ident),*] [$($real:ident),*]) => {
+        #[expect(non_snake_case, reason = "tests/e2e.sh selects tests by the version in their name")]
+        mod $case {
+            mod sandbox {
+                $(#[tokio::test(start_paused = true)]
+                async fn $sandbox() {
+                    let (version, case) = (kapr::sandbox::Version::$sandbox, crate::contract::$subject::$case);
+                    crate::contract::cluster::on_sandbox(version, stringify!($case), case).await;
+                })*
+            }
+            mod real {
+                $(#[tokio::test]
+                #[ignore = "needs a cluster: tests/e2e.sh"]
+                async fn $real() {
+                    let (version, case) = (kapr::sandbox::Version::$real, crate::contract::$subject::$case);
+                    crate::contract::cluster::on_real(version, stringify!($case), case).await;
+                })*
+            }
         }
     };
 }
 
 contract! {
-    refusals: refused_by_validation, refused_by_the_main_endpoint, refused_patches, node_capacity, limit_range, quota,
-        wrong_uid, order_of_containers, stale_version;
-    resizes: status_order, no_change, dry_run, deferred_until_room, restart_container, sidecar, adds_a_limit, whole_pod, events,
-        managed_fields;
-    faults: below_usage_and_the_cure, watch_too_old;
-    objects: config_map_compare_and_swap, lease_conflict, pages, watch_from_a_version, watch_with_a_selector,
-        label_selector, deployment_generations, delete_preconditions, delete_with_a_body_ignores_the_query, metadata_only,
-        access_review, missing_things, stateful_names;
-    metrics: prometheus_errors, prometheus_counters, prometheus_over_a_resize, prometheus_after_a_restart,
-        prometheus_through_a_port_forward;
-    persistence: the_next_template_carries_the_values, new_pods_get_the_values, a_template_keeps_limits_alone;
-    templates: a_deployment_knows_its_replica_set_by_the_template, a_stateful_set_knows_its_pods_by_their_label,
-        a_daemon_set_knows_its_pods_by_their_label;
-    eviction: budget_allows_none, uid_precondition, dry_run_of_an_eviction, budget_counts_down;
-    lifecycle: lifecycle_discovery, eviction_requests, first_status_of_an_eviction, reports_of_a_responder,
-        turns_of_responders, field_managers, evictions_go_with_their_requests;
-    driven: a_plain_pod, order_of_responders, silence, who_deletes_the_pod, a_pod_that_ends_by_itself, a_budget,
-        all_decline, requesters_come_and_go, wanted_again, deleted_request, evictions_made_by_hand, many_requesters,
-        another_pod_of_that_name;
+    sandbox [V1_34, V1_37, V1_38] real [V1_34, V1_37, V1_38] {
+        refusals: refused_by_validation, refused_by_the_main_endpoint, refused_patches, node_capacity, limit_range,
+            quota, wrong_uid, order_of_containers, stale_version;
+        resizes: status_order, no_change, dry_run, deferred_until_room, restart_container, sidecar, adds_a_limit,
+            whole_pod, events, managed_fields;
+        faults: below_usage_and_the_cure;
+        objects: config_map_compare_and_swap, lease_conflict, pages, watch_from_a_version, watch_with_a_selector,
+            label_selector, deployment_generations, delete_preconditions, delete_with_a_body_ignores_the_query,
+            metadata_only, access_review, missing_things, stateful_names;
+        persistence: the_next_template_carries_the_values, a_template_keeps_limits_alone;
+        templates: a_deployment_knows_its_replica_set_by_the_template, a_stateful_set_knows_its_pods_by_their_label,
+            a_daemon_set_knows_its_pods_by_their_label;
+        eviction: budget_allows_none, uid_precondition, dry_run_of_an_eviction, budget_counts_down;
+        lifecycle: lifecycle_discovery;
+    }
+    // Mutating admission policies require 1.36.
+    sandbox [V1_37, V1_38] real [V1_37, V1_38] { persistence: new_pods_get_the_values; }
+    // These need the lifecycle API without its controllers, which a real 1.38 always runs.
+    sandbox [V1_37, V1_38] real [V1_37] {
+        lifecycle: eviction_requests, first_status_of_an_eviction, reports_of_a_responder, turns_of_responders,
+            field_managers, evictions_go_with_their_requests;
+        driven: a_plain_pod, order_of_responders, who_deletes_the_pod, a_budget, all_decline, requesters_come_and_go,
+            wanted_again, deleted_request, evictions_made_by_hand, many_requesters, another_pod_of_that_name;
+    }
+    sandbox [V1_34, V1_37, V1_38] real [V1_38] {
+        metrics: prometheus_errors, prometheus_counters, prometheus_over_a_resize, prometheus_after_a_restart;
+    }
+    // Takes an hour in real time.
+    sandbox [V1_37, V1_38] real [] { driven: silence; }
+    // Needs a forced compaction.
+    sandbox [V1_34, V1_37, V1_38] real [] { faults: watch_too_old; }
+    // The sandbox has no containers that exit by themselves, and no port-forward.
+    sandbox [] real [V1_37] { driven: a_pod_that_ends_by_itself; }
+    sandbox [] real [V1_38] { metrics: prometheus_through_a_port_forward; }
 }

@@ -138,9 +138,6 @@ pub async fn the_next_template_carries_the_values(cluster: &Cluster) {
 }
 
 pub async fn new_pods_get_the_values(cluster: &Cluster) {
-    if cluster.minor < 36 {
-        return;
-    }
     let created = cluster.create(web(1, base())).await.expect("a Deployment");
     let path = cluster.pod_path("");
     let path = path.trim_end_matches('/');

@@ -49,11 +49,12 @@ impl Workload<'_> {
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_template_is_adopted_and_taken_back(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38, V1_37, V1_34)] version: Version,
 ) {
-    let Some(place) = Place::open(version, "adopt") else { return };
+    let place = Place::open(version, "adopt");
     let pods = if kind == "DaemonSet" { 1 } else { 3 };
     let manifest = workload(kind, "web", pods, vec![container("app")]);
     place.start(&manifest, pods);
@@ -96,8 +97,9 @@ fn a_template_is_adopted_and_taken_back(
 
 /// The Deployment's controller prefers the oldest `ReplicaSet` whose template fits.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_template_that_there_was_before_replaces_no_pod(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "twin") else { return };
+    let place = Place::open(version, "twin");
     let manifest = deployment("web", 2);
     place.start(&changed(&manifest, "25m", "kapr.test/busybox:1"), 2);
     place.apply(&manifest);
@@ -112,8 +114,9 @@ fn a_template_that_there_was_before_replaces_no_pod(#[values(V1_38, V1_37, V1_34
 
 /// An autoscaler scales while the workload is held, and what was born from the old template gets the values, too.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn held_until_the_manifest_comes_and_scaled_meanwhile(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "held") else { return };
+    let place = Place::open(version, "held");
     let manifest = deployment("web", 2);
     place.start(&manifest, 2);
     let before = lives(&place);
@@ -135,8 +138,9 @@ fn held_until_the_manifest_comes_and_scaled_meanwhile(#[values(V1_38, V1_37, V1_
 }
 
 #[rstest]
-fn what_is_held_is_let_go_on_every_way_out() {
-    let Some(place) = Place::open(V1_37, "letgo") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn what_is_held_is_let_go_on_every_way_out(#[values(V1_37)] version: Version) {
+    let place = Place::open(version, "letgo");
     let manifest = deployment("web", 2);
     place.start(&manifest, 2);
     place.rollout("web", SET, &AT_ONCE).expect(0);

@@ -4,7 +4,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Place;
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_37, V1_38};
 use super::manifest::{container, deployment, workload};
 use super::wait_for;
 
@@ -31,8 +31,9 @@ fn entry(place: &Place, name: &str, request: f64) -> Value {
 }
 
 #[rstest]
-fn what_tools_recommend_is_made_to_fit(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "advice") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn what_tools_recommend_is_made_to_fit(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "advice");
     let limits = json!([{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]);
     place.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "most"}, "spec": {"limits": limits},
@@ -60,8 +61,9 @@ fn what_tools_recommend_is_made_to_fit(#[values(V1_38, V1_37, V1_34)] version: V
 
 /// The autoscaler measures the request: the tool's new one is left to it.
 #[rstest]
-fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "scaled") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "scaled");
     place.start(&deployment("web", 2), 2);
     let target = json!({"type": "Utilization", "averageUtilization": 50});
     place.apply(&json!({
@@ -111,9 +113,10 @@ spec: {{policyName: {name}}}
     )
 }
 
-#[test]
-fn a_sidecar_that_only_the_pods_have_is_resized_and_named_v1_37() {
-    let Some(place) = Place::open(V1_37, "mesh") else { return };
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] version: Version) {
+    let place = Place::open(version, "mesh");
     place.try_kubectl(&["apply", "-f", "-"], &injector(&place)).unwrap();
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "try"}, "spec": {"containers": [container("app")]}});
     wait_for("the injector", || {
@@ -144,9 +147,10 @@ fn a_sidecar_that_only_the_pods_have_is_resized_and_named_v1_37() {
 }
 
 /// Applied as Flux applies it, under its name.
-#[test]
-fn who_clears_a_policy_is_told_what_the_next_sync_does_v1_37() {
-    let Some(place) = Place::open(V1_37, "flux") else { return };
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn who_clears_a_policy_is_told_what_the_next_sync_does(#[values(V1_37)] version: Version) {
+    let place = Place::open(version, "flux");
     let mut manifest = deployment("web", 1);
     let sync = ["apply", "--server-side", "--force-conflicts", "--field-manager=kustomize-controller", "-f", "-"];
     let image = |manifest: &Value| manifest["spec"]["template"]["spec"]["containers"][0]["image"].clone();

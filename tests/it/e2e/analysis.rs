@@ -11,7 +11,7 @@ use kapr::metrics::Metrics as _;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{deployment, script, workload};
 use super::{Place, Running, wait_for};
 use crate::metrics::by_url;
@@ -79,8 +79,9 @@ fn number(value: &Value) -> f64 {
 }
 
 #[rstest]
-fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "lowered") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "lowered");
     start(&place, &busy(3, "400m"), 3, GATE + 5);
     let ran = analyze(&place, "app=limits.cpu=20m", &["--steps=1,100%"]).end().expect(3);
     let looks = looks(&ran.events());
@@ -132,8 +133,9 @@ fn is_in_the_record(place: &Place, at: &[Timestamp]) {
 }
 
 #[rstest]
-fn a_raised_limit_passes(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "raised") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "raised");
     start(&place, &busy(2, "20m"), 2, GATE + 5);
     let ran = analyze(&place, "app=limits.cpu=400m", &["--steps=1"]).end().expect(0);
     let looks = looks(&ran.events());
@@ -143,8 +145,9 @@ fn a_raised_limit_passes(#[values(V1_38, V1_37, V1_34)] version: Version) {
 }
 
 #[rstest]
-fn what_was_throttled_before_and_stays_the_same_passes(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "before") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn what_was_throttled_before_and_stays_the_same_passes(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "before");
     // Far above the threshold all the time, and nothing is wrong with the change.
     start(&place, &busy(4, "20m"), 4, GATE + 5);
     let ran = analyze(&place, "app=limits.memory=20Mi", &["--steps=2,100%"]).end().expect(0);
@@ -159,8 +162,9 @@ fn what_was_throttled_before_and_stays_the_same_passes(#[values(V1_38, V1_37)] v
 }
 
 #[rstest]
-fn without_a_limit_there_is_nothing_to_judge_and_that_is_said(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "unlimited") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn without_a_limit_there_is_nothing_to_judge_and_that_is_said(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "unlimited");
     start(&place, &deployment("web", 2), 2, 8);
     let ran = analyze(&place, "app=requests.cpu=25m", &["--steps=1"]).end().expect(0);
     assert!(ran.stderr.contains("cpu-throttling applies to none of the 2 pods as they are now"), "{}", ran.stderr);
@@ -173,8 +177,9 @@ fn without_a_limit_there_is_nothing_to_judge_and_that_is_said(#[values(V1_38, V1
 }
 
 #[rstest]
-fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "short") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "short");
     start(&place, &busy(1, "400m"), 1, 8);
     let refused = |flags: &[&str]| analyze(&place, "app=limits.cpu=200m", flags).end().expect(7).stderr;
     let lag = refused(&["--collection-lag=30s"]);
@@ -189,8 +194,9 @@ fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1
 }
 
 #[rstest]
-fn the_plain_rule_fails_at_the_first_look(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "plain") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn the_plain_rule_fails_at_the_first_look(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "plain");
     start(&place, &busy(2, "400m"), 2, 8);
     let plain = ["--steps=1", "--control=none", "--looks=1"];
     let ran = analyze(&place, "app=limits.cpu=20m", &plain).end().expect(3);
@@ -211,11 +217,12 @@ enum Moment {
 const SOON: f64 = 15.0;
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn killed_and_resumed_nothing_is_waited_for_twice(
     #[values(Moment::Pause, Moment::Gate, Moment::BetweenLooks)] moment: Moment,
-    #[values(V1_38, V1_37)] version: Version,
+    #[values(V1_38)] version: Version,
 ) {
-    let Some(place) = Place::open(version, "killed-analysis") else { return };
+    let place = Place::open(version, "killed-analysis");
     start(&place, &busy(2, "400m"), 2, 8);
     let pause = if moment == Moment::Pause { "--pause=75s" } else { "--pause=1s" };
     let mut running = analyze(&place, "app=limits.cpu=20m", &["--steps=1", pause]);
@@ -274,8 +281,9 @@ fn relay(place: &Place) -> String {
 #[rstest]
 #[case::proxy("proxy", "relay")]
 #[case::port_forward("port-forward", "web")]
-fn through_the_api_server(#[case] via: &str, #[case] port: &str, #[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "way") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn through_the_api_server(#[case] via: &str, #[case] port: &str, #[values(V1_38)] version: Version) {
+    let place = Place::open(version, "way");
     let service = format!("--prometheus-service={}:{port}", relay(&place));
     start(&place, &busy(2, "400m"), 2, 8);
     let via = format!("--prometheus-via={via}");

@@ -4,9 +4,10 @@ use std::fs::File;
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
+use rstest::rstest;
 use serde_json::json;
 
-use super::Version::V1_37;
+use super::Version::{self, V1_37};
 use super::manifest::{CPU, container, workload};
 use super::{Place, wait_for};
 
@@ -39,9 +40,10 @@ impl Drop for Controller {
     }
 }
 
-#[test]
-fn a_rollout_of_argo_is_resized_adopted_and_left_alone_in_a_canary() {
-    let Some(place) = Place::open(V1_37, "argo") else { return };
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_rollout_of_argo_is_resized_adopted_and_left_alone_in_a_canary(#[values(V1_37)] version: Version) {
+    let place = Place::open(version, "argo");
     let _controller = Controller::start(&place);
     let mut web = workload("Rollout", "web", 3, vec![container("app")]);
     web["apiVersion"] = json!("argoproj.io/v1alpha1");

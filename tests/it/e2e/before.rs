@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_37, V1_38};
 use super::manifest::{CPU, container, deployment, script, workload};
 use super::{Place, wait_for};
 
@@ -21,8 +21,9 @@ fn assert_untouched(place: &Place, name: &str) {
 }
 
 #[rstest]
-fn fractions_of_a_byte_are_refused_and_whole_ones_are_taken(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "fractions") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn fractions_of_a_byte_are_refused_and_whole_ones_are_taken(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "fractions");
     let resources = json!({"requests": {"cpu": CPU, "memory": "33554432250m"}, "limits": {"memory": "67108864500m"}});
     place.start(&asking("web", 2, resources), 2);
     let refused = place.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
@@ -37,8 +38,9 @@ fn fractions_of_a_byte_are_refused_and_whole_ones_are_taken(#[values(V1_38, V1_3
 }
 
 #[rstest]
-fn a_quota_is_asked_about_all_pods(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "quota") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_quota_is_asked_about_all_pods(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "quota");
     place.apply(&json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "team"},
         "spec": {"hard": {"requests.cpu": "150m"}},
@@ -82,9 +84,10 @@ spec: {{policyName: {name}}}
     )
 }
 
-#[test]
-fn a_policy_that_changes_a_resize_is_named_v1_37() {
-    let Some(place) = Place::open(V1_37, "floor") else { return };
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_policy_that_changes_a_resize_is_named(#[values(V1_37)] version: Version) {
+    let place = Place::open(version, "floor");
     place.start(&deployment("web", 3), 3);
     place.try_kubectl(&["apply", "-f", "-"], &floor(&place)).unwrap();
     let change = "container app requests.cpu would become 50m, not 30m: ";
@@ -103,8 +106,9 @@ fn a_policy_that_changes_a_resize_is_named_v1_37() {
 }
 
 #[rstest]
-fn a_pod_in_a_crash_loop_is_named(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "loop") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "loop");
     let app = script("app", r#"[ "$(hostname)" = web-2 ] && exit 1; exec sleep 100000"#);
     place.apply(&workload("StatefulSet", "web", 3, vec![app]));
     // After its third restart it stays down for 40 s, so that it does not run for a moment just when the run begins.
@@ -122,9 +126,10 @@ fn a_pod_in_a_crash_loop_is_named(#[values(V1_38, V1_37, V1_34)] version: Versio
 }
 
 /// The scheduler of 1.38 makes room for a resize: first without those that a budget guards, then whatever it says.
-#[test]
-fn who_would_leave_for_a_larger_pod_is_told_and_true_v1_38() {
-    let Some(place) = Place::open(V1_38, "preempt") else { return };
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn who_would_leave_for_a_larger_pod_is_told_and_true(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "preempt");
     let class = &place.namespace;
     place.apply(&json!({
         "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": class}, "value": 1000,

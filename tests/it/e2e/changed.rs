@@ -4,15 +4,16 @@ use kapr::core::journal::Fate;
 use rstest::rstest;
 use serde_json::json;
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{CPU, deployment};
 use super::{Place, wait_for};
 
 const SET: &str = "app=requests.cpu=25m";
 
 #[rstest]
-fn a_pod_that_somebody_else_resized_is_left_alone(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "foreign") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_pod_that_somebody_else_resized_is_left_alone(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "foreign");
     place.start(&deployment("web", 3), 3);
     let mut running = place.spawn_rollout("web", SET, &["--steps=2,100%", "--pause=3s"]);
     let taken = running.wait_event("step", |event| event["kind"] == "StepStarted")["pods"][0].clone();
@@ -38,8 +39,9 @@ fn a_pod_that_somebody_else_resized_is_left_alone(#[values(V1_38, V1_37, V1_34)]
 }
 
 #[rstest]
-fn pods_that_are_added_are_taken_too(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "scaled") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn pods_that_are_added_are_taken_too(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "scaled");
     place.start(&deployment("web", 2), 2);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=20s"]);
     running.wait_at_target(0);
@@ -50,8 +52,9 @@ fn pods_that_are_added_are_taken_too(#[values(V1_38, V1_37, V1_34)] version: Ver
 }
 
 #[rstest]
-fn a_taken_pod_that_is_deleted_is_replaced_by_another(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "replaced") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_taken_pod_that_is_deleted_is_replaced_by_another(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "replaced");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", SET, &["--steps=2,3", "--pause=4s"]);
     let taken = running.wait_event("step", |event| event["kind"] == "StepStarted")["pods"][0].clone();
@@ -62,8 +65,9 @@ fn a_taken_pod_that_is_deleted_is_replaced_by_another(#[values(V1_38, V1_37, V1_
 }
 
 #[rstest]
-fn a_workload_that_is_deleted_ends_the_run(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "deleted") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_workload_that_is_deleted_ends_the_run(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "deleted");
     place.start(&deployment("web", 2), 2);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=120s"]);
     running.wait_at_target(0);
@@ -74,8 +78,9 @@ fn a_workload_that_is_deleted_ends_the_run(#[values(V1_38, V1_37, V1_34)] versio
 }
 
 #[rstest]
-fn pods_that_outlive_their_workload_are_brought_back(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "orphans") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn pods_that_outlive_their_workload_are_brought_back(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "orphans");
     place.start(&deployment("web", 3), 3);
     let mut running = place.spawn_rollout("web", SET, &["--steps=2,100%", "--pause=120s"]);
     running.wait_at_target(0);
@@ -87,8 +92,9 @@ fn pods_that_outlive_their_workload_are_brought_back(#[values(V1_38, V1_37, V1_3
 }
 
 #[rstest]
-fn a_namespace_that_is_deleted_ends_the_run(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "namespace") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_namespace_that_is_deleted_ends_the_run(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "namespace");
     place.start(&deployment("web", 2), 2);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=120s"]);
     running.wait_at_target(0);

@@ -63,12 +63,11 @@ pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
 }
 
 impl Place {
-    /// `None`, and a line on stderr, where that cluster is not running.
-    pub fn open(version: Version, subject: &str) -> Option<Self> {
+    /// Creates the namespace. Panics if that cluster is not running.
+    pub fn open(version: Version, subject: &str) -> Self {
         static PLACES: AtomicU32 = AtomicU32::new(0);
         let Some(dir) = std::env::var_os(version.variable()).map(PathBuf::from) else {
-            writeln!(std::io::stderr(), "skipped: no cluster ({} is not set)", version.variable()).unwrap();
-            return None;
+            panic!("{} is not set: run tests/e2e.sh", version.variable());
         };
         let kubectl = std::fs::read_to_string(dir.join("kubectl-dir"))
             .map_or_else(|_| PathBuf::from("kubectl"), |folder| PathBuf::from(folder.trim()).join("kubectl"));
@@ -78,17 +77,17 @@ impl Place {
         place.kubectl(&["create", "namespace", &place.namespace]);
         // Pods are refused until it is there.
         wait_for("the default service account", || place.try_kubectl(&["get", "serviceaccount", "default"], "").ok());
-        Some(place)
+        place
     }
 
     /// The same for a test that needs the node for itself: the pods of the tests before it are gone.
-    pub fn alone(version: Version, subject: &str) -> Option<Self> {
-        let place = Self::open(version, subject)?;
+    pub fn alone(version: Version, subject: &str) -> Self {
+        let place = Self::open(version, subject);
         wait_for("the end of earlier namespaces", || {
             let phases = place.kubectl(&["get", "namespaces", "-o", "jsonpath={.items[*].status.phase}"]);
             (!phases.contains("Terminating")).then_some(())
         });
-        Some(place)
+        place
     }
 
     /// Takes one of the cluster's processes away, or brings it back: `["stop", "etcd", "--kill"]`. Needs `KAPR_KUBE_DIR`,

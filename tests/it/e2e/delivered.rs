@@ -119,14 +119,20 @@ fn is_content(place: &Place, tool: &str, commit: &str) -> bool {
 }
 
 #[rstest]
-#[case::argo_cd(V1_37, "argocd")]
-#[case::flux(V1_34, "flux-url")]
-fn a_sync_brings_the_values_and_replaces_no_pod(#[case] version: Version, #[case] tool: &str) {
-    let Some(place) = Place::open(version, "sync") else { return };
-    if !place.has(tool) {
-        eprintln!("skipped: the cluster has no {tool}");
-        return;
-    }
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn argo_cd_replaces_no_pod(#[values(V1_37)] version: Version) {
+    sync_replaces_no_pod(version, "argocd");
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn flux_replaces_no_pod(#[values(V1_34)] version: Version) {
+    sync_replaces_no_pod(version, "flux-url");
+}
+
+fn sync_replaces_no_pod(version: Version, tool: &str) {
+    let place = Place::open(version, "sync");
+    assert!(place.has(tool), "the cluster has no {tool}");
     let repository = Repository::new(&place);
     let path = repository.path.to_str().unwrap();
     let deliver = || place.cluster(&["deliver", path]);
@@ -171,8 +177,9 @@ fn a_sync_brings_the_values_and_replaces_no_pod(#[case] version: Version, #[case
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "helm") else { return };
+    let place = Place::open(version, "helm");
     let tools = Place::unpack("gitops");
     let helm = tools.join("helm").to_str().unwrap().to_owned();
     let chart = tempfile::tempdir().unwrap();

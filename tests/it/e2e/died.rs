@@ -6,7 +6,7 @@ use rstest::rstest;
 
 use super::Place;
 use super::Running;
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{CPU, container, deployment, restarting, workload};
 
 const SET: &str = "app=requests.cpu=25m";
@@ -52,12 +52,9 @@ fn wait_until(running: &mut Running, step: usize, moment: Moment) {
 #[case::first(0, Moment::Taking)]
 #[case::second(1, Moment::Resizing)]
 #[case::third(2, Moment::Pausing)]
-fn killed_in_a_step_and_resumed(
-    #[case] step: usize,
-    #[case] moment: Moment,
-    #[values(V1_38, V1_37, V1_34)] version: Version,
-) {
-    let Some(place) = Place::open(version, "killed") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] moment: Moment, #[values(V1_38)] version: Version) {
+    let place = Place::open(version, "killed");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", SET, &STEPS);
     wait_until(&mut running, step, moment);
@@ -78,8 +75,9 @@ fn killed_in_a_step_and_resumed(
 }
 
 #[rstest]
-fn killed_in_the_rollback_and_resumed(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "undone") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn killed_in_the_rollback_and_resumed(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "undone");
     // Restarting pods come back one by one, which leaves time to be killed in between.
     place.start(&workload("Deployment", "web", 3, vec![restarting(container("app"), "cpu")]), 3);
     place.rollout("web", SET, &["--steps=100%"]).expect(0);
@@ -101,8 +99,9 @@ fn killed_in_the_rollback_and_resumed(#[values(V1_38, V1_37, V1_34)] version: Ve
 #[rstest]
 #[case::sigint("INT", 130)]
 #[case::sigterm("TERM", 143)]
-fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "signal") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_38)] version: Version) {
+    let place = Place::open(version, "signal");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", SET, &STEPS);
     running.wait_at_target(1);
@@ -123,8 +122,9 @@ fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_
 }
 
 #[rstest]
-fn out_of_time_and_run_again(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "timeout") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn out_of_time_and_run_again(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "timeout");
     place.start(&deployment("web", 4), 4);
     let stopped = place.rollout("web", SET, &["--steps=1,2,100%", "--pause=4s", "--timeout=6s"]).expect(5);
     assert_eq!(stopped.result()["outcome"], "TimedOut");

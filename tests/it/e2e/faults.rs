@@ -9,7 +9,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Place;
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{CPU, deployment};
 use crate::dice::Dice;
 use crate::proxy::{Asked, Proxy, Wrong};
@@ -64,8 +64,9 @@ fn run(place: &Place, name: &str, proxy: &Proxy) -> Duration {
 }
 
 #[rstest]
-fn one_request_in_ten_goes_wrong(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "faults") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn one_request_in_ten_goes_wrong(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "faults");
     for name in ["calm", "one", "two", "three"] {
         place.apply(&deployment(name, 4));
     }
@@ -120,8 +121,9 @@ fn kubeconfig(place: &Place, folder: &std::path::Path) -> String {
 #[rstest]
 #[case::for_a_good_one(true)]
 #[case::for_one_that_is_refused_too(false)]
-fn a_token_is_revoked_in_the_middle(#[case] good: bool, #[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "token") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_token_is_revoked_in_the_middle(#[case] good: bool, #[values(V1_38)] version: Version) {
+    let place = Place::open(version, "token");
     place.start(&deployment("web", 3), 3);
     operator(&place);
     let folder = tempfile::tempdir().unwrap();

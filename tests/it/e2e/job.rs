@@ -1,9 +1,10 @@
 //! Kubernetes works through a fleet by itself, with the real image: a pod of the Job dies in the middle, and one workload
 //! cannot live with its values.
 
+use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Version::V1_37;
+use super::Version::{self, V1_37};
 use super::manifest::{CPU, deployment, script, workload};
 use super::{Place, wait_for};
 
@@ -20,9 +21,10 @@ fn recommendation(name: &str) -> Value {
     })
 }
 
-#[test]
-fn a_fleet_from_inside_the_cluster() {
-    let Some(place) = Place::open(V1_37, "job") else { return };
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
+    let place = Place::open(version, "job");
     let Some(image) = std::env::var_os("KAPR_E2E_IMAGE") else {
         panic!("KAPR_E2E_IMAGE names no archive: tests/e2e.sh makes it");
     };

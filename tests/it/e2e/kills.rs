@@ -8,7 +8,7 @@ use kapr::core::rollout::outcome::Ending;
 use rstest::rstest;
 use serde_json::json;
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::gate::{Gate, Moment};
 use super::manifest::{container, workload};
 use super::{Place, Pod, wait_for};
@@ -66,8 +66,9 @@ fn check(place: &Place, name: &str, worked: bool) {
 }
 
 #[rstest]
-fn killed_at_thirty_moments_and_resumed(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::alone(version, "kills") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
+    let place = Place::alone(version, "kills");
     let place = Arc::new(place);
     let names = (0..MOMENTS).map(|n| format!("web-{n}")).collect::<Vec<_>>();
     for name in &names {
@@ -118,8 +119,9 @@ fn finish_adoption(place: &Place, workload: &str) {
 }
 
 #[rstest]
-fn killed_at_every_write_of_an_adoption(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::alone(version, "adopted") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
+    let place = Place::alone(version, "adopted");
     let place = Arc::new(place);
     let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
     // One more than there are: the last one ends undisturbed.

@@ -11,8 +11,9 @@ use super::manifest::{CPU, MEMORY, container, workload};
 #[case::stateful_set("StatefulSet", 3)]
 #[case::daemon_set("DaemonSet", 1)]
 #[case::replica_set("ReplicaSet", 3)]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn every_kind(#[case] kind: &str, #[case] pods: usize, #[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, &kind.to_lowercase()) else { return };
+    let place = Place::open(version, &kind.to_lowercase());
     place.start(&workload(kind, "web", pods, vec![container("app")]), pods);
     let name = format!("{}/web", kind.to_lowercase());
     let ran = place.rollout(&name, "app=requests.cpu=25m,requests.memory=20Mi", &["--steps=1,100%"]).expect(0);
@@ -25,8 +26,9 @@ fn every_kind(#[case] kind: &str, #[case] pods: usize, #[values(V1_38, V1_37, V1
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_partial_recommendation_for_a_pod_with_a_sidecar(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "sidecar") else { return };
+    let place = Place::open(version, "sidecar");
     let mut manifest = workload("Deployment", "web", 2, vec![container("app"), container("log")]);
     let mut proxy = container("proxy");
     proxy["restartPolicy"] = json!("Always");

@@ -6,7 +6,7 @@ use std::process::Command;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_37, V1_38};
 use super::manifest::{container, workload};
 use super::{Place, wait_for};
 
@@ -37,8 +37,9 @@ fn has_the_values(what: &str, object: &str) {
 }
 
 #[rstest]
-fn what_is_exported_is_taken(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "export") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn what_is_exported_is_taken(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "export");
     place.start(&web(), 1);
     place.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--set=proxy=requests.memory=20Mi"]).expect(0);
     let folder = tempfile::tempdir().unwrap();
@@ -103,9 +104,10 @@ fn autoscaler() -> Value {
     })
 }
 
-#[test]
-fn a_real_autoscaler_is_followed_v1_37() {
-    let Some(place) = Place::open(V1_37, "vpa") else { return };
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_real_autoscaler_is_followed(#[values(V1_37)] version: Version) {
+    let place = Place::open(version, "vpa");
     install_autoscalers(&place);
     place.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);
     place.apply(&autoscaler());

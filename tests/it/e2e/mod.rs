@@ -2,7 +2,8 @@
 //! said, and what the record holds.
 //!
 //! `tests/e2e.sh` brings the clusters up and takes them down. A test runs on the cluster whose folder `KAPR_E2E_138`,
-//! `KAPR_E2E_137` or `KAPR_E2E_134` names, and says "skipped: no cluster" where there is none.
+//! `KAPR_E2E_137` or `KAPR_E2E_134` names. Each test declares its versions with `#[values(V1_38, …)]`, which puts them into its name.
+//! The newest version is enough, unless the API server, the kubelet or a controller may behave differently.
 
 mod adopt;
 mod advice;

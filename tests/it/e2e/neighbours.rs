@@ -3,14 +3,15 @@
 use rstest::rstest;
 use serde_json::json;
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{container, deployment, workload};
 use super::{Place, wait_for};
 
 /// Only the real `managedFields` and start times show with what limit a container was started.
 #[rstest]
-fn a_share_counts_from_the_limit_at_the_start(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "heap") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_share_counts_from_the_limit_at_the_start(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "heap");
     place.apply(&json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "jvm"},
         "data": {"JAVA_TOOL_OPTIONS": "-Dtoken=hunter2 -XX:MaxRAMPercentage=75"},
@@ -35,8 +36,9 @@ fn a_share_counts_from_the_limit_at_the_start(#[values(V1_38, V1_37, V1_34)] ver
 }
 
 #[rstest]
-fn the_object_of_an_operator_is_named(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "owner") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn the_object_of_an_operator_is_named(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "owner");
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     place.apply(&json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

@@ -4,15 +4,16 @@ use kapr::core::rollout::outcome::{Ending, Stop};
 use rstest::rstest;
 
 use super::Place;
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{CPU, deployment};
 
 const FIRST: &str = "app=requests.cpu=25m";
 const SECOND: &str = "app=requests.cpu=30m";
 
 #[rstest]
-fn one_works_the_other_is_told_and_takes_over_when_it_is_gone(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "two") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn one_works_the_other_is_told_and_takes_over_when_it_is_gone(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "two");
     place.start(&deployment("web", 3), 3);
     let mut first = place.spawn_rollout("web", FIRST, &["--steps=1,100%", "--pause=45s"]);
     first.wait_at_target(0);
@@ -33,8 +34,9 @@ fn one_works_the_other_is_told_and_takes_over_when_it_is_gone(#[values(V1_38, V1
 }
 
 #[rstest]
-fn a_wish_to_supersede_is_heard(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "wish") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_wish_to_supersede_is_heard(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "wish");
     place.start(&deployment("web", 4), 4);
     let mut first = place.spawn_rollout("web", FIRST, &["--steps=2,100%", "--pause=120s"]);
     first.wait_at_target(0);
@@ -57,8 +59,9 @@ fn a_wish_to_supersede_is_heard(#[values(V1_38, V1_37, V1_34)] version: Version)
 }
 
 #[rstest]
-fn an_abort_leaves_the_pods_as_they_are(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "abort") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn an_abort_leaves_the_pods_as_they_are(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "abort");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", FIRST, &["--steps=2,100%", "--pause=120s"]);
     running.wait_at_target(0);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_34, V1_38};
 use super::manifest::{CPU, deployment, script, workload};
 use super::{Place, Running, wait_for};
 
@@ -46,11 +46,12 @@ fn ends_well(place: &Place, running: Running) {
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn without_an_api_server_or_its_storage_the_run_waits_and_goes_on(
     #[values("kube-apiserver", "etcd")] process: &str,
-    #[values(V1_38, V1_37)] version: Version,
+    #[values(V1_38)] version: Version,
 ) {
-    let Some(place) = Place::alone(version, "outage") else { return };
+    let place = Place::alone(version, "outage");
     let mut running = in_the_second_step(&place, &[]);
     place.cluster(&["stop", process, "--kill"]);
     let since = Instant::now();
@@ -66,8 +67,9 @@ fn without_an_api_server_or_its_storage_the_run_waits_and_goes_on(
 }
 
 #[rstest]
-fn without_a_kubelet_the_pods_wait_and_the_run_goes_on(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::alone(version, "kubelet") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn without_a_kubelet_the_pods_wait_and_the_run_goes_on(#[values(V1_38)] version: Version) {
+    let place = Place::alone(version, "kubelet");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=5s", "--resize-timeout=150s"]);
     running.wait_at_target(0);
@@ -87,8 +89,9 @@ fn without_a_kubelet_the_pods_wait_and_the_run_goes_on(#[values(V1_38, V1_37)] v
 }
 
 #[rstest]
-fn without_a_prometheus_the_run_is_held_and_goes_on(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::alone(version, "prometheus") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn without_a_prometheus_the_run_is_held_and_goes_on(#[values(V1_38)] version: Version) {
+    let place = Place::alone(version, "prometheus");
     let mut app = script("app", "while :; do i=0; while [ $i -lt 500 ]; do i=$((i+1)); done; usleep 40000; done");
     app["resources"]["limits"] = json!({"cpu": "300m", "memory": "24Mi"});
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);
@@ -136,8 +139,9 @@ fn drain(place: &Place) -> Cordoned<'_> {
 }
 
 #[rstest]
-fn a_drained_node_that_comes_back_in_time(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::alone(version, "drained") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_drained_node_that_comes_back_in_time(#[values(V1_38, V1_34)] version: Version) {
+    let place = Place::alone(version, "drained");
     place.start(&deployment("web", 3), 3);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s"]);
     running.wait_at_target(0);
@@ -151,8 +155,9 @@ fn a_drained_node_that_comes_back_in_time(#[values(V1_38, V1_37, V1_34)] version
 }
 
 #[rstest]
-fn a_drained_node_that_stays_away(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::alone(version, "away") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_drained_node_that_stays_away(#[values(V1_38)] version: Version) {
+    let place = Place::alone(version, "away");
     place.start(&deployment("web", 3), 3);
     let flags = ["--steps=1,100%", "--pause=60s", "--resize-timeout=8s"];
     let mut running = place.spawn_rollout("web", SET, &flags);

@@ -132,12 +132,8 @@ async fn serve(folder: &Path, begin: i64) -> (Server, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 async fn last_week_is_told_as_it_was() {
-    if std::env::var_os("KAPR_KUBE_DIR").is_none() {
-        use std::io::Write as _;
-        writeln!(std::io::stderr(), "skipped: no Prometheus (KAPR_KUBE_DIR is not set)").unwrap();
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     // On a whole hour, so that every step of a query falls on the same minutes.
     let now = Timestamp::now().as_second() / 3600 * 3600;

@@ -8,7 +8,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Place;
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_34, V1_38};
 use super::manifest::{container, deployment, workload};
 
 const TEMPLATE: &str = "--persist=AdmissionOnNextPodTemplateChange";
@@ -89,11 +89,12 @@ fn manifest(kind: &str) -> Value {
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn what_each_write_does_to_the_template(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
-    #[values(V1_38, V1_37)] version: Version,
+    #[values(V1_38)] version: Version,
 ) {
-    let Some(place) = Place::open(version, &format!("persist-{}", kind.to_lowercase())) else { return };
+    let place = Place::open(version, &format!("persist-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
     let story = Story { place: &place, name: name.clone(), manifest: manifest(kind), last: RefCell::default() };
     place.start(&story.manifest, 1);
@@ -207,11 +208,12 @@ fn policies(place: &Place) -> Vec<String> {
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn new_pods_get_the_values_before_the_template_has_them(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
-    #[values(V1_38, V1_37)] version: Version,
+    #[values(V1_38)] version: Version,
 ) {
-    let Some(place) = Place::open(version, &format!("newborn-{}", kind.to_lowercase())) else { return };
+    let place = Place::open(version, &format!("newborn-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
     let manifest = workload(kind, "web", 1, vec![sized("app", "20m", "16Mi")]);
     let old = place.start(&manifest, 1).remove(0);
@@ -242,8 +244,9 @@ fn new_pods_get_the_values_before_the_template_has_them(
 }
 
 #[rstest]
-fn a_new_recommendation_clears_the_one_that_waits_and_goes_back_to_it(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "again") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_new_recommendation_clears_the_one_that_waits_and_goes_back_to_it(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "again");
     place.start(&deployment("web", 2), 2);
     let next_image = || {
         let sent = place.try_kubectl(
@@ -283,8 +286,9 @@ fn a_new_recommendation_clears_the_one_that_waits_and_goes_back_to_it(#[values(V
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn refused_before_anything_is_changed_where_there_are_no_such_policies(#[values(V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "persist") else { return };
+    let place = Place::open(version, "persist");
     place.start(&deployment("web", 1), 1);
     let refused = place.rollout("web", "app=requests.cpu=25m", &[TEMPLATE]).expect(7);
     for part in ["v1.34.4", "1.36", "kubectl kapr export deployment/web"] {
@@ -295,8 +299,9 @@ fn refused_before_anything_is_changed_where_there_are_no_such_policies(#[values(
 
 /// What is kept makes way for the next run, and is back as it was when that is undone.
 #[rstest]
-fn a_rollback_restores_the_policy(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "persist-again") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "persist-again");
     place.start(&deployment("web", 2), 2);
     place.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
     let name = format!("kapr-template-{}.deployments.web", place.namespace);

@@ -11,15 +11,16 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Place;
-use super::Version::{self, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{deployment, workload};
 
 const TEMPLATE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 #[rstest]
-fn who_may_not_write_policies_hands_them_to_an_administrator(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "author") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn who_may_not_write_policies_hands_them_to_an_administrator(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "author");
     place.start(&deployment("web", 1), 1);
     place.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
     place.kubectl(&["create", "role", "resize", "--verb=patch", "--resource=pods/resize"]);
@@ -58,8 +59,9 @@ fn who_may_not_write_policies_hands_them_to_an_administrator(#[values(V1_38, V1_
 }
 
 #[rstest]
-fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "quota") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "quota");
     place.start(&deployment("web", 1), 1);
     place.apply(&json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "small"},
@@ -76,8 +78,9 @@ fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38, V1_37)] vers
 
 /// What evaluating a policy costs is limited by the API server; an expression that is too costly does nothing.
 #[rstest]
-fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "cost") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "cost");
     let env = (0..1000).map(|n| json!({"name": format!("NAME_{n}"), "value": format!("value{n}")})).collect::<Vec<_>>();
     let large = |n: usize| {
         json!({

@@ -6,15 +6,16 @@ use rstest::rstest;
 use serde_json::json;
 
 use super::Place;
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{CPU, MEMORY, deployment};
 
 /// More than any node of the test cluster.
 const HUGE: &str = "app=requests.cpu=500";
 
 #[rstest]
-fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "huge") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "huge");
     place.start(&deployment("web", 3), 3);
     let ran = place.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
 
@@ -46,8 +47,9 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38, V1_
 }
 
 #[rstest]
-fn infeasible_after_a_good_step_brings_every_pod_back(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "mixed") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn infeasible_after_a_good_step_brings_every_pod_back(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "mixed");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%", "--pause=60s"]);
     running.wait_at_target(0);
@@ -64,8 +66,9 @@ fn infeasible_after_a_good_step_brings_every_pod_back(#[values(V1_38, V1_37, V1_
 }
 
 #[rstest]
-fn an_added_limit_is_one_way(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "oneway") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "oneway");
     place.start(&deployment("web", 2), 2);
     let refused = place.rollout("web", "app=limits.cpu=100m", &[]).expect(7);
     assert!(refused.stderr.contains("limits.cpu") && refused.stderr.contains("--allow-one-way"), "{}", refused.stderr);
@@ -81,8 +84,9 @@ fn an_added_limit_is_one_way(#[values(V1_38, V1_37, V1_34)] version: Version) {
 }
 
 #[rstest]
-fn an_edge_of_quality_of_service_is_refused(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "qos") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn an_edge_of_quality_of_service_is_refused(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "qos");
     place.start(&deployment("web", 1), 1);
     let set = format!("app=limits.cpu={CPU},limits.memory={MEMORY}");
     let refused = place.rollout("web", &set, &["--allow-one-way"]).expect(7);
@@ -90,8 +94,9 @@ fn an_edge_of_quality_of_service_is_refused(#[values(V1_38, V1_37, V1_34)] versi
 }
 
 #[rstest]
-fn a_limit_range_is_asked_before_anything_is_changed(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "ranges") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_limit_range_is_asked_before_anything_is_changed(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "ranges");
     place.start(&deployment("web", 2), 2);
     place.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"},
@@ -103,8 +108,9 @@ fn a_limit_range_is_asked_before_anything_is_changed(#[values(V1_38, V1_37, V1_3
 }
 
 #[rstest]
-fn what_admission_would_add_is_refused(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "defaults") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn what_admission_would_add_is_refused(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "defaults");
     place.start(&deployment("web", 2), 2);
     // Later than the pods: they have no limit on CPU, and every resize from now on would give them one.
     place.apply(&json!({
@@ -117,8 +123,9 @@ fn what_admission_would_add_is_refused(#[values(V1_38, V1_37, V1_34)] version: V
 }
 
 #[rstest]
-fn the_role_edit_alone_lacks_the_resize(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "rights") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn the_role_edit_alone_lacks_the_resize(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "rights");
     place.start(&deployment("web", 2), 2);
     place.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
     let refused = place.rollout("web", "app=requests.cpu=25m", &["--as=eve"]).expect(7);

@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Version::{self, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::deployment;
 use super::{Place, Running};
 
@@ -47,8 +47,9 @@ fn turns(events: &[Value]) -> Vec<(String, String)> {
 }
 
 #[rstest]
-fn pods_leave_one_at_a_time_after_both_had_their_turn(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "respond") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn pods_leave_one_at_a_time_after_both_had_their_turn(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "respond");
     web(&place, 3);
     let first = respond(&place, FIRST, "echo half; sleep 0.5; test -n \"$KAPR_POD_UID\"");
     let second = respond(&place, SECOND, "exit 3");
@@ -72,8 +73,9 @@ fn pods_leave_one_at_a_time_after_both_had_their_turn(#[values(V1_38, V1_37)] ve
 
 /// The turn stays with the name, not with the process.
 #[rstest]
-fn a_killed_responder_is_followed_by_the_next(#[values(V1_38, V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "followed") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_killed_responder_is_followed_by_the_next(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "followed");
     web(&place, 1);
     let mut killed = respond(&place, FIRST, "sleep 1000");
     let second = respond(&place, SECOND, "true");

@@ -52,8 +52,9 @@ impl Watch {
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn one_restart_each_and_one_at_a_time(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "restart") else { return };
+    let place = Place::open(version, "restart");
     let mut app = restarting(container("app"), "cpu");
     // Away for long enough to be seen.
     app["readinessProbe"] = json!({"exec": {"command": ["true"]}, "initialDelaySeconds": 2, "periodSeconds": 1});
@@ -81,8 +82,9 @@ fn fragile() -> Value {
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "crash") else { return };
+    let place = Place::open(version, "crash");
     place.start(&workload("Deployment", "web", 2, vec![restarting(fragile(), "cpu")]), 2);
     let ran = place.rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]).expect(3);
     let cause = ran.result()["cause"].clone();
@@ -94,8 +96,9 @@ fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_37, V1_34)] versio
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_crash_without_a_restart_policy_fails_the_step(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "dies") else { return };
+    let place = Place::open(version, "dies");
     // Goes once as soon as somebody leaves a file; nothing of its resize explains that. The file outlives the container.
     let app = script("app", "until [ -e /dev/shm/go ]; do sleep 0.2; done; rm /dev/shm/go; exit 4");
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);

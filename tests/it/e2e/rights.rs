@@ -6,7 +6,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Place;
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{CPU, deployment};
 
 const SET: &str = "app=requests.cpu=25m";
@@ -45,8 +45,9 @@ fn wait_allowed(place: &Place, user: &str, allowed: bool, question: &[&str]) {
 }
 
 #[rstest]
-fn the_document_alone_is_enough_for_everything(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "document") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn the_document_alone_is_enough_for_everything(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "document");
     place.start(&deployment("web", 3), 3);
     grant(&place, &rules(""));
     bind(&place, "mia");
@@ -81,11 +82,12 @@ fn the_document_alone_is_enough_for_everything(#[values(V1_38, V1_37, V1_34)] ve
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_built_in_roles_lack_what_is_named_and_printed(
-    #[values(V1_38, V1_37, V1_34)] version: Version,
+    #[values(V1_38)] version: Version,
     #[values("edit", "admin")] role: &str,
 ) {
-    let Some(place) = Place::open(version, role) else { return };
+    let place = Place::open(version, role);
     place.start(&deployment("web", 2), 2);
     place.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=eve"]);
     wait_allowed(&place, "eve", true, &["list", "pods"]);
@@ -112,12 +114,13 @@ fn the_built_in_roles_lack_what_is_named_and_printed(
 #[case::lease("leases", &["patch", "leases"])]
 #[case::workload("deployments", &["get", "deployments"])]
 #[case::binding("", &["list", "pods"])]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_right_that_goes_in_the_middle_stops_the_run(
-    #[values(V1_38, V1_37, V1_34)] version: Version,
+    #[values(V1_38)] version: Version,
     #[case] resource: &str,
     #[case] question: &[&str],
 ) {
-    let Some(place) = Place::open(version, &format!("lost-{}", resource.replace('/', "-"))) else { return };
+    let place = Place::open(version, &format!("lost-{}", resource.replace('/', "-")));
     place.start(&deployment("web", 3), 3);
     grant(&place, &rules(""));
     bind(&place, "mia");

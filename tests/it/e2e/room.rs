@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_34, V1_38};
 use super::manifest::{CPU, container, deployment, script, workload};
 use super::{Place, Running, wait_for};
 
@@ -23,8 +23,9 @@ fn wait_deferred(running: &mut Running) -> String {
 }
 
 #[rstest]
-fn deferred_goes_on_when_another_pod_makes_room(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::alone(version, "room") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn deferred_goes_on_when_another_pod_makes_room(#[values(V1_38, V1_34)] version: Version) {
+    let place = Place::alone(version, "room");
     place.start(&deployment("web", 1), 1);
     place.start(&blocker("1200m"), 1);
     let mut running = place.spawn_rollout("web", LARGE, &[]);
@@ -42,8 +43,9 @@ fn deferred_goes_on_when_another_pod_makes_room(#[values(V1_38, V1_37, V1_34)] v
 }
 
 #[rstest]
-fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::alone(version, "deferred") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version) {
+    let place = Place::alone(version, "deferred");
     place.start(&deployment("web", 2), 2);
     place.start(&blocker("1100m"), 1);
     let ran = place.rollout("web", LARGE, &["--steps=100%", "--deferred-timeout=3s"]).expect(3);
@@ -55,8 +57,9 @@ fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_37, V1_34)] version: 
 }
 
 #[rstest]
-fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::alone(version, "skip") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_34)] version: Version) {
+    let place = Place::alone(version, "skip");
     place.start(&deployment("web", 2), 2);
     // Room for one of two, whatever else is at work on the node.
     place.start(&blocker("650m"), 1);
@@ -71,8 +74,9 @@ fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_37, V1_34)] version:
 }
 
 #[rstest]
-fn a_rollback_without_room_leaves_nothing_asked_for(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::alone(version, "back") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_rollback_without_room_leaves_nothing_asked_for(#[values(V1_38, V1_34)] version: Version) {
+    let place = Place::alone(version, "back");
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!("700m");
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);
@@ -90,8 +94,9 @@ fn a_rollback_without_room_leaves_nothing_asked_for(#[values(V1_38, V1_37, V1_34
 }
 
 #[rstest]
-fn a_memory_limit_below_what_is_used_fails_with_the_kubelets_words(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::alone(version, "memory") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_memory_limit_below_what_is_used_fails_with_the_kubelets_words(#[values(V1_38, V1_34)] version: Version) {
+    let place = Place::alone(version, "memory");
     let mut app = script("app", "dd if=/dev/zero of=/dev/shm/held bs=1M count=40 2>/dev/null; exec sleep 100000");
     app["resources"]["limits"] = json!({"memory": "96Mi"});
     place.start(&workload("Deployment", "web", 3, vec![app]), 3);

@@ -8,18 +8,20 @@ use super::Version::{self, V1_34, V1_38};
 use super::manifest::{script, workload};
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn with_a_trial_pod(#[values(V1_38)] version: Version) {
     catches_the_cut("Deployment", "pod", version);
 }
 
 /// On 1.34, a resize cannot restore the crash-looping replacement.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn with_a_replacement(#[values(V1_34)] version: Version) {
     catches_the_cut("StatefulSet", "replace", version);
 }
 
 fn catches_the_cut(kind: &str, mode: &str, version: Version) {
-    let Some(place) = Place::open(version, "startup") else { return };
+    let place = Place::open(version, "startup");
     let mut app = script("app", "set -e; dd if=/dev/zero of=/dev/null bs=70M count=1; exec httpd -f");
     app["resources"]["limits"] = json!({"memory": "128Mi"});
     app["readinessProbe"] = json!({"tcpSocket": {"port": 80}, "periodSeconds": 2});

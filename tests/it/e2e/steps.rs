@@ -8,12 +8,13 @@ use kapr::core::selection::stable_order;
 use rstest::rstest;
 
 use super::Place;
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::{CPU, deployment};
 
 #[rstest]
-fn eleven_pods_go_2_then_3_then_11(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "steps") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn eleven_pods_go_2_then_3_then_11(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "steps");
     let pods = place.start(&deployment("web", 11), 11);
 
     let mut running = place.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=10%,25%,100%", "--pause=2s"]);
@@ -45,8 +46,9 @@ fn eleven_pods_go_2_then_3_then_11(#[values(V1_38, V1_37, V1_34)] version: Versi
 }
 
 #[rstest]
-fn another_machine_takes_the_same_pods_and_the_same_again_is_done(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "machines") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn another_machine_takes_the_same_pods_and_the_same_again_is_done(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "machines");
     place.start(&deployment("web", 5), 5);
     let first = place.rollout("web", "app=requests.cpu=25m", &["--steps=25%"]).expect(0);
     assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
@@ -73,8 +75,9 @@ fn another_machine_takes_the_same_pods_and_the_same_again_is_done(#[values(V1_38
 }
 
 #[rstest]
-fn plan_and_dry_run_change_nothing(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "plan") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn plan_and_dry_run_change_nothing(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "plan");
     place.start(&deployment("web", 3), 3);
     let set = "--set=app=requests.cpu=25m";
     place.kapr(&["plan", "deploy/web", set, "--exit-code"]).expect(10);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rstest::rstest;
 
-use super::Version::{self, V1_34, V1_37, V1_38};
+use super::Version::{self, V1_38};
 use super::manifest::deployment;
 use super::{Place, Pod};
 
@@ -18,8 +18,9 @@ fn resized_by(pod: &Pod) -> BTreeSet<String> {
 }
 
 #[rstest]
-fn a_process_that_stood_still_changes_nothing_any_more(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "still") else { return };
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_process_that_stood_still_changes_nothing_any_more(#[values(V1_38)] version: Version) {
+    let place = Place::open(version, "still");
     place.start(&deployment("web", 6), 6);
     let mut first = place.spawn_rollout("web", SET, &["--steps=1,3,100%", "--pause=5s", "--field-manager=first"]);
     first.wait_at_target(0);

@@ -24,8 +24,9 @@ fn assert_own(place: &Place, want: &Value) {
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_resize_brings_the_pods_own_requests_along_and_back(#[values(V1_37, V1_38)] version: Version) {
-    let Some(place) = Place::open(version, "own") else { return };
+    let place = Place::open(version, "own");
     start(&place, json!({"limits": {"memory": "64Mi"}}));
     let with = |cpu: &str| json!({"requests": {"cpu": cpu, "memory": "32Mi"}, "limits": {"memory": "64Mi"}});
     assert_own(&place, &with("40m"));
@@ -40,8 +41,9 @@ fn a_resize_brings_the_pods_own_requests_along_and_back(#[values(V1_37, V1_38)] 
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn what_the_pod_as_a_whole_cannot_hold_is_refused(#[values(V1_37, V1_38)] version: Version) {
-    let Some(place) = Place::open(version, "hold") else { return };
+    let place = Place::open(version, "hold");
     let own = json!({"requests": {"cpu": "50m", "memory": "40Mi"}, "limits": {"cpu": "100m", "memory": "64Mi"}});
     start(&place, own.clone());
     let cases = [
@@ -62,9 +64,10 @@ fn what_the_pod_as_a_whole_cannot_hold_is_refused(#[values(V1_37, V1_38)] versio
     assert_own(&place, &own);
 }
 
-#[test]
-fn kubernetes_1_34_resizes_no_such_pod() {
-    let Some(place) = Place::open(V1_34, "own") else { return };
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn kubernetes_1_34_resizes_no_such_pod(#[values(V1_34)] version: Version) {
+    let place = Place::open(version, "own");
     start(&place, json!({"limits": {"memory": "64Mi"}}));
     let refused = place.rollout("web", "app=requests.cpu=30m", &[]).expect(7);
     assert!(refused.stderr.contains("Kubernetes resizes such pods from 1.36 on"), "{}", refused.stderr);

@@ -16,7 +16,7 @@ use super::lifecycle::{A, B, LAST, apply};
 const BOTH: &[(&str, i32)] = &[(B, 1000), (A, 1001)];
 
 pub async fn a_plain_pod(cluster: &Cluster) {
-    let Some(play) = Play::begin(cluster, with_responders(&[])).await else { return };
+    let play = Play::begin(cluster, with_responders(&[])).await;
     play.request("second", SECOND, "Eviction").await;
     let driver = play.drive();
     let begun = play.shape("pod-1-web A").await;
@@ -44,7 +44,7 @@ pub async fn a_plain_pod(cluster: &Cluster) {
 pub async fn order_of_responders(cluster: &Cluster) {
     let names = ["z.acme.com/a", "acme.com/z", "a.acme.com/z", "a.acme.com/b", "acme.io/a", "acme.dev/a"];
     let equal = names.map(|name| (name, 5000)).into_iter().chain([(A, 1001), (B, 1002)]).collect::<Vec<_>>();
-    let Some(play) = Play::begin(cluster, with_responders(&equal)).await else { return };
+    let play = Play::begin(cluster, with_responders(&equal)).await;
     let driver = play.drive();
     let begun = play.shape("pod-1-web AIIIIIIII").await;
     let order = begun["status"]["targetResponders"].as_array().expect("a list").iter();
@@ -65,11 +65,7 @@ pub async fn order_of_responders(cluster: &Cluster) {
 
 /// Twenty minutes without a sign cost the turn; a sign begins them anew.
 pub async fn silence(cluster: &Cluster) {
-    if cluster.sandbox.is_none() {
-        eprintln!("skipped: takes an hour on a real cluster");
-        return;
-    }
-    let Some(play) = Play::begin(cluster, with_responders(BOTH)).await else { return };
+    let play = Play::begin(cluster, with_responders(BOTH)).await;
     let driver = play.drive();
     let second = play.shape("pod-1-web XAI").await;
     let started = |index: usize| &second["status"]["responders"][index]["startTime"];
@@ -86,7 +82,7 @@ pub async fn who_deletes_the_pod(cluster: &Cluster) {
     for (name, speaks) in [("speaks", true), ("silent", false)] {
         let mut pod = with_responders(BOTH);
         pod["metadata"]["name"] = name.into();
-        let Some(play) = Play::begin(cluster, pod).await else { return };
+        let play = Play::begin(cluster, pod).await;
         play.request(name, SECOND, "Eviction").await;
         let driver = play.drive();
         play.shape(&format!("pod-1-{name} AII")).await;
@@ -109,14 +105,10 @@ pub async fn who_deletes_the_pod(cluster: &Cluster) {
 }
 
 pub async fn a_pod_that_ends_by_itself(cluster: &Cluster) {
-    if cluster.sandbox.is_some() {
-        eprintln!("skipped: no container ends by itself on the sandbox");
-        return;
-    }
     let mut pod = with_responders(BOTH);
     pod["spec"]["restartPolicy"] = "Never".into();
     pod["spec"]["containers"][0]["command"] = json!(["sleep", "5"]);
-    let Some(play) = Play::begin(cluster, pod).await else { return };
+    let play = Play::begin(cluster, pod).await;
     play.request("second", SECOND, "Eviction").await;
     let driver = play.drive();
     play.shape("pod-1-web AII").await;
@@ -130,7 +122,7 @@ pub async fn a_pod_that_ends_by_itself(cluster: &Cluster) {
 /// Each refusal doubles the wait; the pod goes with the first try after the budget.
 pub async fn a_budget(cluster: &Cluster) {
     let tries = if cluster.sandbox.is_some() { 9 } else { 3 };
-    let Some(play) = Play::begin(cluster, with_responders(&[])).await else { return };
+    let play = Play::begin(cluster, with_responders(&[])).await;
     play.request("second", SECOND, "Eviction").await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
@@ -162,7 +154,7 @@ pub async fn a_budget(cluster: &Cluster) {
 
 /// Nobody has deleted the pod: it begins again with the first one.
 pub async fn all_decline(cluster: &Cluster) {
-    let Some(play) = Play::begin(cluster, with_responders(BOTH)).await else { return };
+    let play = Play::begin(cluster, with_responders(BOTH)).await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
@@ -188,7 +180,7 @@ pub async fn all_decline(cluster: &Cluster) {
 
 /// One of two requesters changes nothing; the last one cancels, in one write.
 pub async fn requesters_come_and_go(cluster: &Cluster) {
-    let Some(play) = Play::begin(cluster, with_responders(BOTH)).await else { return };
+    let play = Play::begin(cluster, with_responders(BOTH)).await;
     // Under a responder's name.
     play.request("second", A, "Eviction").await;
     let driver = play.drive();
@@ -209,7 +201,7 @@ pub async fn requesters_come_and_go(cluster: &Cluster) {
 
 /// After a withdrawal the next Eviction begins with the first responder, for old and new requesters.
 pub async fn wanted_again(cluster: &Cluster) {
-    let Some(play) = Play::begin(cluster, with_responders(BOTH)).await else { return };
+    let play = Play::begin(cluster, with_responders(BOTH)).await;
     play.request("second", SECOND, "Withdrawn").await;
     let driver = play.drive();
     play.complete(A).await;
@@ -235,7 +227,7 @@ pub async fn wanted_again(cluster: &Cluster) {
 /// Who deletes the only request takes the eviction back. Whether the responder hears of it before the garbage collector
 /// has taken the Eviction is a race; `core::eviction` has a test for its being told.
 pub async fn deleted_request(cluster: &Cluster) {
-    let Some(play) = Play::begin(cluster, with_responders(BOTH)).await else { return };
+    let play = Play::begin(cluster, with_responders(BOTH)).await;
     let driver = play.drive();
     let begun = play.shape("pod-1-web AII").await;
     play.forget(begun["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
@@ -247,7 +239,7 @@ pub async fn deleted_request(cluster: &Cluster) {
 
 /// One that is there is taken over; a second one is rejected.
 pub async fn evictions_made_by_hand(cluster: &Cluster) {
-    let Some(play) = Play::begin(cluster, with_responders(BOTH)).await else { return };
+    let play = Play::begin(cluster, with_responders(BOTH)).await;
     let target = json!({"target": {"pod": {"name": "web", "uid": play.target.uid}}});
     apply(cluster, "first", "hand", json!({"spec": target})).await.expect("an Eviction");
     let driver = play.drive();
@@ -264,7 +256,7 @@ pub async fn evictions_made_by_hand(cluster: &Cluster) {
 
 /// A hundred are remembered, those who want it first.
 pub async fn many_requesters(cluster: &Cluster) {
-    let Some(play) = Play::begin(cluster, with_responders(BOTH)).await else { return };
+    let play = Play::begin(cluster, with_responders(BOTH)).await;
     for number in 0..101 {
         let intent = if number == 50 { "Withdrawn" } else { "Eviction" };
         play.request(&format!("r{number}"), &format!("r{number}.example.com/x"), intent).await;
@@ -280,7 +272,7 @@ pub async fn many_requesters(cluster: &Cluster) {
 
 /// Who asks for a pod that is gone by now gets nothing done to its successor, and nothing is asked of anybody.
 pub async fn another_pod_of_that_name(cluster: &Cluster) {
-    let Some(mut play) = Play::begin(cluster, with_responders(BOTH)).await else { return };
+    let mut play = Play::begin(cluster, with_responders(BOTH)).await;
     play.target.uid = PodUid::new("11111111-1111-4111-8111-111111111111");
     assert_eq!(play.drive().end().await.outcome, Outcome::Evicted);
     assert_eq!(play.shapes(), Vec::<String>::new());

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::contract::cluster::{Cluster, PATIENCE, burstable, pod};
-use crate::contract::lifecycle::{apply, lacks_controllers, named, path, report};
+use crate::contract::lifecycle::{apply, named, path, report};
 use crate::mortal::{Mortal, process_until};
 
 /// Somebody else who wants the pod to leave.
@@ -46,11 +46,7 @@ pub fn with_responders(names: &[(&str, i32)]) -> Value {
 }
 
 impl<'a> Play<'a> {
-    /// `None` on a cluster without the API.
-    pub async fn begin(cluster: &'a Cluster, pod: Value) -> Option<Self> {
-        if !lacks_controllers(cluster) {
-            return None;
-        }
+    pub async fn begin(cluster: &'a Cluster, pod: Value) -> Self {
         let pod = cluster.pod_of(pod).await;
         let text = |value: &Value| value.as_str().expect("it has one").to_owned();
         let target = Target {
@@ -64,7 +60,7 @@ impl<'a> Play<'a> {
             send.send_modify(|states| states.push(eviction));
             futures::future::ready(())
         }));
-        Some(Self { cluster, target, states })
+        Self { cluster, target, states }
     }
 
     /// kapr makes the pod leave.

@@ -18,8 +18,9 @@ fn budget(needed: usize) -> serde_json::Value {
 
 /// Named while it blocks; once it is gone, the next try gets through.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_budget_that_allows_none(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "budget") else { return };
+    let place = Place::open(version, "budget");
     let pods = place.start(&deployment("web", 2), 2);
     place.apply(&budget(2));
     let pod = format!("pod/{}", pods[0].name);
@@ -36,8 +37,9 @@ fn a_budget_that_allows_none(#[values(V1_38, V1_37, V1_34)] version: Version) {
 
 /// The client library's own call loses the dry run on the way, and deletes.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_dry_run_deletes_nothing(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let Some(place) = Place::open(version, "dry") else { return };
+    let place = Place::open(version, "dry");
     let pods = place.start(&deployment("web", 2), 2);
     let ran = place.kapr(&["evict", "deployment/web", "--dry-run=server", "-o=json"]).expect(0);
     let plan: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();

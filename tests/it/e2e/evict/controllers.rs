@@ -80,12 +80,13 @@ fn three_stories(place: &Place, mode: &str) -> BTreeMap<String, Value> {
 
 /// Labels, owners, status and who wrote what.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_driven_eviction_ends_like_theirs(#[values(V1_37)] version: Version) {
-    let Some(place) = Place::alone(version, "theirs") else { return };
+    let place = Place::alone(version, "theirs");
     let controllers = Controllers::start(&place);
     let theirs = three_stories(&place, "--mode=request");
     drop(controllers);
-    let place = Place::alone(version, "ours").unwrap();
+    let place = Place::alone(version, "ours");
     let ours = three_stories(&place, "--mode=drive");
     for (name, theirs) in &theirs {
         assert_eq!(&ours[name], theirs, "{name}\nours:   {:#}\ntheirs: {theirs:#}", ours[name]);
@@ -94,8 +95,9 @@ fn a_driven_eviction_ends_like_theirs(#[values(V1_37)] version: Version) {
 
 /// They come while kapr drives: it notices and only follows from then on.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn they_take_over(#[values(V1_37)] version: Version) {
-    let Some(place) = Place::alone(version, "handover") else { return };
+    let place = Place::alone(version, "handover");
     place.start_pod(&pod("web", &[A, B]));
     let mut running = place.spawn(&["evict", "pod/web", "--mode=drive", "--yes", "-o=json", "-v=6"]);
     running.wait_event("the first one at work", |event| event["state"] == "Responding");
@@ -110,8 +112,9 @@ fn they_take_over(#[values(V1_37)] version: Version) {
 
 /// A budget stands in the way of the controllers' evictor, and is named all the same. Asking again is what wakes it up.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_blocked_eviction_is_explained(#[values(V1_37)] version: Version) {
-    let Some(place) = Place::alone(version, "explained") else { return };
+    let place = Place::alone(version, "explained");
     let pods = place.start(&deployment("web", 1), 1);
     place.apply(&json!({
         "apiVersion": "policy/v1",

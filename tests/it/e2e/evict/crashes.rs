@@ -21,8 +21,9 @@ use crate::mortal::{Moment, Mortal, killed, process};
 const MOMENTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_process_that_dies_after_a_write(#[values(V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "crashes") else { return };
+    let place = Place::open(version, "crashes");
     let names = MOMENTS.map(|moment| format!("web-{moment}"));
     for name in &names {
         place.apply(&pod(name, &[]));

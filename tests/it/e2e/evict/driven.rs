@@ -19,8 +19,9 @@ pub fn refused(log: &str) -> Vec<String> {
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "driven") else { return };
+    let place = Place::open(version, "driven");
     place.start_pod(&pod("web", &[A, B]));
     let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
     running.wait_event("the first one at work", |event| event["state"] == "Responding");
@@ -49,16 +50,18 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
 
 /// This version has no controllers, so nobody is waited for.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn it_drives_by_itself(#[values(V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "silence") else { return };
+    let place = Place::open(version, "silence");
     place.start_pod(&pod("web", &[]));
     let ran = place.kapr(&["evict", "pod/web", "--yes", "-o=json"]).expect(0);
     assert_eq!((ran.of_kind("Mode").len(), &ran.result()["mode"]), (0, &Value::from("drive")));
 }
 
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "withdrawn") else { return };
+    let place = Place::open(version, "withdrawn");
     place.start_pod(&pod("web", &[A]));
     let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
     running.wait_event("the first one at work", |event| event["state"] == "Responding");
@@ -75,8 +78,9 @@ fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
 /// The name of a StatefulSet's pod is used again at once: the new one is not touched. One pod at a time leaves, the next one
 /// when the successor is ready.
 #[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_successor_of_the_same_name_stays(#[values(V1_37)] version: Version) {
-    let Some(place) = Place::open(version, "successor") else { return };
+    let place = Place::open(version, "successor");
     let before = place.start(&workload("StatefulSet", "db", 2, vec![container("app")]), 2);
     let ran = place.kapr(&[&["evict", "statefulset/db"], &DRIVE[..]].concat()).expect(0);
     assert_eq!(refused(&ran.stderr), Vec::<String>::new());
