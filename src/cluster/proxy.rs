@@ -1,10 +1,12 @@
 //! Which proxy leads to the API server. kube 5.0 compares `NO_PROXY` with the proxy's own address and refuses a
-//! trailing comma, so this choice is ours (evidence: the client notes of the design). Follows Go's rules, which
+//! trailing comma, so this choice is ours. Follows Go's rules, which
 //! kubectl follows. May not: read the environment.
 
 use std::net::IpAddr;
 
 use http::Uri;
+use ipnet::IpNet;
+use percent_encoding::percent_decode_str;
 
 use super::connect::ConnectError;
 use super::environment::Environment;
@@ -68,16 +70,7 @@ pub(super) fn without_credentials(address: &str) -> String {
 /// `user:password` of a proxy address, decoded.
 pub(super) fn credentials(proxy: &Uri) -> Option<Vec<u8>> {
     let (user, _) = proxy.authority()?.as_str().rsplit_once('@')?;
-    let mut out = Vec::with_capacity(user.len());
-    let mut rest = user.as_bytes();
-    while let [byte, tail @ ..] = rest {
-        let digits = tail.get(..2).filter(|two| *byte == b'%' && two.iter().all(u8::is_ascii_hexdigit));
-        let decoded =
-            digits.and_then(|two| std::str::from_utf8(two).ok()).and_then(|two| u8::from_str_radix(two, 16).ok());
-        out.push(decoded.unwrap_or(*byte));
-        rest = if decoded.is_some() { &tail[2..] } else { tail };
-    }
-    Some(out)
+    Some(percent_decode_str(user).collect())
 }
 
 fn bare(host: &str) -> &str {
@@ -100,7 +93,8 @@ fn excludes(list: &str, host: &str, port: u16) -> bool {
             return true;
         }
         if let Some((network, bits)) = entry.split_once('/') {
-            return address.is_some_and(|address| in_network(address, network, bits));
+            let network = format!("{}/{bits}", bare(network)).parse::<IpNet>().ok();
+            return network.zip(address).is_some_and(|(network, address)| network.contains(&address));
         }
         let (name, wanted_port) = split_port(&entry);
         if wanted_port.is_some_and(|wanted| wanted != port) {
@@ -134,21 +128,6 @@ fn matches_name(name: &str, host: &str) -> bool {
         return below(suffix);
     }
     host == name || below(name)
-}
-
-fn in_network(address: IpAddr, network: &str, bits: &str) -> bool {
-    let (Ok(network), Ok(bits)) = (bare(network).parse::<IpAddr>(), bits.parse::<u32>()) else { return false };
-    match (address, network) {
-        (IpAddr::V4(address), IpAddr::V4(network)) if bits <= 32 => {
-            let mask = u32::MAX.checked_shl(32 - bits).unwrap_or(0);
-            address.to_bits() & mask == network.to_bits() & mask
-        }
-        (IpAddr::V6(address), IpAddr::V6(network)) if bits <= 128 => {
-            let mask = u128::MAX.checked_shl(128 - bits).unwrap_or(0);
-            address.to_bits() & mask == network.to_bits() & mask
-        }
-        _ => false,
-    }
 }
 
 #[cfg(test)]

@@ -6,37 +6,18 @@ const MAX_WORD: usize = 64;
 /// The nearest of `known` to `word`, when the two are close enough for one to be a slip of the other: at most a third
 /// of the letters differ (at least one may), upper and lower case not counted. Of equally near words, the first.
 pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let lower = |text: &str| text.chars().flat_map(char::to_lowercase).collect::<Vec<_>>();
     if word.is_empty() || word.chars().count() > MAX_WORD {
         return None;
     }
-    let typed = lower(word);
-    let allowed = (typed.len() / 3).max(1);
+    let typed = word.to_lowercase();
+    let allowed = (typed.chars().count() / 3).max(1);
     known
         .into_iter()
         .filter(|known| known.chars().count() <= MAX_WORD)
-        .map(|known| (distance(&typed, &lower(known)), known))
+        .map(|known| (strsim::osa_distance(&typed, &known.to_lowercase()), known))
         .filter(|(distance, _)| *distance <= allowed)
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, known)| known)
-}
-
-/// Insertions, deletions, substitutions and swaps of neighbours (optimal string alignment).
-fn distance(a: &[char], b: &[char]) -> usize {
-    let mut before = vec![0; b.len() + 1];
-    let mut last = (0..=b.len()).collect::<Vec<_>>();
-    for (i, x) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, y) in b.iter().enumerate() {
-            let mut best = (last[j] + usize::from(x != y)).min(last[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && x == &b[j - 1] && &a[i - 1] == y {
-                best = best.min(before[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last[b.len()]
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
 use jiff::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::mpsc;
 
 use super::Metrics;
@@ -126,7 +127,7 @@ impl Prometheus {
         let mut form = call.form;
         if !self.namespace.is_empty() {
             form.push_str("&namespace=");
-            encode(&self.namespace, &mut form);
+            form.extend(utf8_percent_encode(&self.namespace, RESERVED));
         }
         let again = self.transport.send(Call { method: Method::Get, path: call.path, form }).await?;
         match again.status {
@@ -153,26 +154,17 @@ impl Metrics for Prometheus {
     }
 }
 
+/// Everything but the unreserved characters of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
 fn form(query: &str, at: Option<Timestamp>) -> String {
-    let mut form = String::from("query=");
-    encode(query, &mut form);
+    let mut form = format!("query={}", utf8_percent_encode(query, RESERVED));
     if let Some(at) = at {
         let ms = at.as_millisecond();
         form.push_str(&format_args!("&time={}.{:03}", ms.div_euclid(1000), ms.rem_euclid(1000)).to_string());
     }
     // Nothing else: Google's servers refuse parameters that they do not know.
     form + "&timeout=" + SERVER_TIMEOUT
-}
-
-fn encode(text: &str, out: &mut String) {
-    const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.extend(['%', char::from(HEX[usize::from(byte >> 4)]), char::from(HEX[usize::from(byte & 15)])]);
-        }
-    }
 }
 
 /// A 200 is read on another thread while it comes in: the parser waits for chunks, the connection for the parser.

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use comfy_table::{ColumnConstraint, Width, presets};
+
 use super::text;
 
 /// A table with columns that are always shown and columns of `-o wide`.
@@ -49,7 +51,9 @@ pub enum Cut {
 }
 
 /// Between two columns.
-const GAP: usize = 2;
+const GAP: u16 = 2;
+/// Rows per comfy-table, which formats all its rows before it returns a line: 25 MB for 10,000.
+const CHUNK: usize = 256;
 /// Less than this and a cell says nothing.
 const LEAST: usize = 8;
 
@@ -74,7 +78,8 @@ impl Table {
         for (index, cut) in cuts {
             let visible = self.visible().collect::<Vec<_>>();
             let widths = visible.iter().map(|at| self.column_width(*at)).collect::<Vec<_>>();
-            let over = (widths.iter().sum::<usize>() + GAP * widths.len().saturating_sub(1)).saturating_sub(columns);
+            let over = (widths.iter().sum::<usize>() + usize::from(GAP) * widths.len().saturating_sub(1))
+                .saturating_sub(columns);
             let Some(place) = visible.iter().position(|at| at == index).filter(|_| over > 0) else { continue };
             let most = widths[place].saturating_sub(over).max(LEAST).max(text::width(self.columns[*index].head));
             for row in &mut self.rows {
@@ -110,11 +115,17 @@ impl Table {
 impl fmt::Display for Table {
     /// Lines that end in a newline; the heads alone where there is no row.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let widths = self.visible().map(|index| (index, self.column_width(index) + GAP)).collect::<Vec<_>>();
-        let heads = self.columns.iter().map(|column| column.head.to_owned()).collect();
-        for row in std::iter::once(&heads).chain(&self.rows) {
-            let line = widths.iter().map(|(index, width)| text::pad(&row[*index], *width)).collect::<String>();
-            writeln!(f, "{}", line.trim_end())?;
+        let widths = self.visible().map(|index| (index, self.column_width(index))).collect::<Vec<_>>();
+        let heads = [self.columns.iter().map(|column| column.head.to_owned()).collect()];
+        for rows in std::iter::once(&heads[..]).chain(self.rows.chunks(CHUNK)) {
+            let mut chunk = comfy_table::Table::new();
+            chunk.load_style(presets::NOTHING);
+            chunk.add_rows(rows.iter().map(|row| widths.iter().map(|(index, _)| &row[*index])));
+            for (column, (_, width)) in chunk.column_iter_mut().zip(&widths) {
+                let width = u16::try_from(*width).unwrap_or(u16::MAX).saturating_add(GAP);
+                column.set_padding((0, GAP)).set_constraint(ColumnConstraint::Absolute(Width::Fixed(width)));
+            }
+            writeln!(f, "{}", chunk.trim_fmt())?;
         }
         Ok(())
     }
@@ -132,6 +143,18 @@ mod tests {
         table.row(["web-1".into(), "worker-1".into(), "Ready".into(), String::new()]);
         table.row(["web-10".into(), String::new(), "Deferred".into(), "no room\x1b[2J\nforged  line".into()]);
         table
+    }
+
+    #[test]
+    fn columns_align_across_chunks() {
+        const PODS: &[Column] = &[Column::new("NAME"), Column::new("STATE")];
+        let mut table = Table::new(PODS, false);
+        for number in 0..=1000 {
+            table.row([format!("web-{number}"), "Ready".to_owned()]);
+        }
+        let text = table.to_string();
+        assert_eq!(text.lines().count(), 1002);
+        assert!(text.lines().all(|line| line.len() == "web-1000  Ready".len()), "{text}");
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub(super) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<V
     let mut result = object.clone();
     match content_type {
         "application/strategic-merge-patch+json" => strategic(&mut result, parse()?, ""),
-        "application/merge-patch+json" => json_merge(&mut result, parse()?),
+        "application/merge-patch+json" => json_patch::merge(&mut result, &parse()?),
         "application/json-patch+json" => json_patch(&mut result, &parse()?)?,
         _ => {
             let refused = Failure::new(415, "UnsupportedMediaType", "415: Unsupported Media Type");
@@ -41,22 +41,6 @@ pub(super) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<V
         }
     }
     Ok(result)
-}
-
-/// RFC 7396.
-pub(super) fn json_merge(target: &mut Value, patch: Value) {
-    let Value::Object(patch) = patch else {
-        *target = patch;
-        return;
-    };
-    let map = as_map(target);
-    for (key, value) in patch {
-        if value.is_null() {
-            map.remove(&key);
-        } else {
-            json_merge(map.entry(key).or_insert(Value::Null), value);
-        }
-    }
 }
 
 fn as_map(value: &mut Value) -> &mut Map<String, Value> {
@@ -170,21 +154,13 @@ fn reorder(list: &mut Vec<Value>, key: &str, named: &[Value], before: &[Value]) 
 fn json_patch(object: &mut Value, patch: &Value) -> Result<(), Failure> {
     let operations = patch.as_array().ok_or_else(|| Failure::bad_request("invalid JSON patch"))?;
     for operation in operations {
-        let at = operation["path"].as_str().unwrap_or_default();
-        let done = match operation["op"].as_str().unwrap_or_default() {
-            "add" => insert(object, at, operation["value"].clone(), false),
-            "replace" => insert(object, at, operation["value"].clone(), true),
-            "remove" => take(object, at).map(|_| ()),
-            "test" => (object.pointer(at).unwrap_or(&Value::Null) == &operation["value"]).then_some(()),
-            "copy" => {
-                let from = operation["from"].as_str().unwrap_or_default();
-                object.pointer(from).cloned().and_then(|v| insert(object, at, v, false))
+        let done = match serde_json::from_value(operation.clone()) {
+            // Unlike the RFC, the API server lets a test for null pass on a missing path. Taking a free lease relies on that.
+            Ok(json_patch::PatchOperation::Test(test)) => {
+                (object.pointer(test.path.as_str()).unwrap_or(&Value::Null) == &test.value).then_some(())
             }
-            "move" => {
-                let from = operation["from"].as_str().unwrap_or_default();
-                take(object, from).and_then(|v| insert(object, at, v, false))
-            }
-            _ => None,
+            Ok(operation) => json_patch::patch(object, &[operation]).ok(),
+            Err(_) => None,
         };
         done.ok_or_else(|| {
             let message = "the server rejected our request due to an error in our request";
@@ -192,51 +168,6 @@ fn json_patch(object: &mut Value, patch: &Value) -> Result<(), Failure> {
         })?;
     }
     Ok(())
-}
-
-fn place<'a>(object: &'a mut Value, path: &str) -> Option<(&'a mut Value, String)> {
-    let (above, last) = path.rsplit_once('/')?;
-    Some((object.pointer_mut(above)?, last.replace("~1", "/").replace("~0", "~")))
-}
-
-fn insert(object: &mut Value, path: &str, value: Value, replace: bool) -> Option<()> {
-    if path.is_empty() {
-        *object = value;
-        return Some(());
-    }
-    let (holder, last) = place(object, path)?;
-    match holder {
-        Value::Object(map) => {
-            if replace && !map.contains_key(&last) {
-                return None;
-            }
-            map.insert(last, value);
-        }
-        Value::Array(items) => {
-            let at = if last == "-" { items.len() } else { last.parse().ok()? };
-            if replace {
-                *items.get_mut(at)? = value;
-            } else if at <= items.len() {
-                items.insert(at, value);
-            } else {
-                return None;
-            }
-        }
-        _ => return None,
-    }
-    Some(())
-}
-
-fn take(object: &mut Value, path: &str) -> Option<Value> {
-    let (holder, last) = place(object, path)?;
-    match holder {
-        Value::Object(map) => map.remove(&last),
-        Value::Array(items) => {
-            let at: usize = last.parse().ok()?;
-            (at < items.len()).then(|| items.remove(at))
-        }
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use regex::Regex;
+
 /// An expression.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(super) enum Expression {
     Time,
     Number(f64),
@@ -12,35 +14,35 @@ pub(super) enum Expression {
 }
 
 /// `name{matchers}[range]`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(super) struct Selector {
     pub matchers: Vec<Matcher>,
     pub range: Option<Duration>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(super) struct Matcher {
     pub label: String,
     pub test: Test,
     pub value: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) enum Test {
     Equal,
     NotEqual,
-    Matches,
-    MatchesNot,
+    Matches(Regex),
+    MatchesNot(Regex),
 }
 
 impl Matcher {
     /// An absent label is an empty one.
     pub(super) fn fits(&self, value: &str) -> bool {
-        match self.test {
+        match &self.test {
             Test::Equal => value == self.value,
             Test::NotEqual => value != self.value,
-            Test::Matches => matches(&self.value, value),
-            Test::MatchesNot => !matches(&self.value, value),
+            Test::Matches(regex) => regex.is_match(value),
+            Test::MatchesNot(regex) => !regex.is_match(value),
         }
     }
 }
@@ -117,10 +119,17 @@ impl<'a> Parser<'a> {
             }
             let label = self.name().to_owned();
             self.spaces();
-            let tests = [("=~", Test::Matches), ("!~", Test::MatchesNot), ("!=", Test::NotEqual), ("=", Test::Equal)];
-            let test = tests.into_iter().find_map(|(word, test)| self.take(word).map(|()| test))?;
+            let operator = ["=~", "!~", "!=", "="].into_iter().find(|operator| self.take(operator).is_some())?;
             self.spaces();
             let value = self.quoted()?;
+            // Prometheus anchors every regular expression.
+            let regex = || Regex::new(&format!("^(?s:{value})$")).ok();
+            let test = match operator {
+                "=~" => Test::Matches(regex()?),
+                "!~" => Test::MatchesNot(regex()?),
+                "!=" => Test::NotEqual,
+                _ => Test::Equal,
+            };
             matchers.push(Matcher { label, test, value });
             self.spaces();
             if self.take(",").is_none() && !self.text[self.at..].starts_with('}') {
@@ -160,60 +169,14 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Whether the whole text matches a regular expression of literals, `.`, classes, `|` at the top, and the repetitions
-/// `*`, `+`, `?`, `{n}` and `{n,m}`.
-fn matches(pattern: &str, text: &str) -> bool {
-    pattern.split('|').any(|branch| matches_branch(branch.as_bytes(), text.as_bytes()))
-}
-
-fn matches_branch(pattern: &[u8], text: &[u8]) -> bool {
-    let Some((atom, rest)) = atom(pattern) else { return text.is_empty() };
-    let (least, most, rest) = repetition(rest);
-    let run = text.iter().take(most).take_while(|byte| atom_fits(atom, **byte)).count();
-    (least..=run).rev().any(|n| matches_branch(rest, &text[n..]))
-}
-
-/// One literal, escape, dot or class, and what follows.
-fn atom(pattern: &[u8]) -> Option<(&[u8], &[u8])> {
-    let length = match pattern.first()? {
-        b'[' => pattern.iter().position(|b| *b == b']')? + 1,
-        b'\\' => 2.min(pattern.len()),
-        _ => 1,
-    };
-    Some(pattern.split_at(length))
-}
-
-fn atom_fits(atom: &[u8], byte: u8) -> bool {
-    match atom {
-        [b'.'] => true,
-        [b'\\', escaped] => *escaped == byte,
-        [b'[', class @ .., b']'] => {
-            let ranges = class.windows(3).filter(|w| w[1] == b'-').any(|w| (w[0]..=w[2]).contains(&byte));
-            ranges || class.contains(&byte)
-        }
-        [literal] => *literal == byte,
-        _ => false,
-    }
-}
-
-fn repetition(rest: &[u8]) -> (usize, usize, &[u8]) {
-    match rest.first() {
-        Some(b'*') => (0, usize::MAX, &rest[1..]),
-        Some(b'+') => (1, usize::MAX, &rest[1..]),
-        Some(b'?') => (0, 1, &rest[1..]),
-        Some(b'{') => {
-            let end = rest.iter().position(|b| *b == b'}').unwrap_or(rest.len() - 1);
-            let text = std::str::from_utf8(&rest[1..end]).unwrap_or_default();
-            let (least, most) = text.split_once(',').unwrap_or((text, text));
-            (least.parse().unwrap_or(1), most.parse().unwrap_or(usize::MAX), &rest[end + 1..])
-        }
-        _ => (1, 1, rest),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn matches(pattern: &str, text: &str) -> bool {
+        let Ok(Expression::Select(selector)) = parse(&format!("{{pod=~{pattern:?}}}")) else { panic!("{pattern}") };
+        selector.matchers[0].fits(text)
+    }
 
     #[test]
     fn names_of_pods_match() {
@@ -224,6 +187,7 @@ mod tests {
         assert!(matches("db[.]v1-[0-9]+", "db.v1-12"));
         assert!(!matches("db[.]v1-[0-9]+", "dbxv1-12"));
         assert!(matches("a|bc", "bc"));
+        assert!(matches("(web|db)-[^-]+", "db-1"));
         assert!(matches("web.*", "web"));
     }
 
@@ -234,9 +198,9 @@ mod tests {
             panic!("not read");
         };
         assert_eq!((selector.matchers.len(), selector.range), (3, Some(Duration::from_mins(5))));
-        assert_eq!(parse("time()"), Ok(Expression::Time));
-        assert_eq!(parse(""), Err("no expression found in input".to_owned()));
-        assert_eq!(parse("sum(x)"), Err("1:4: parse error: unexpected character '('".to_owned()));
+        assert!(matches!(parse("time()"), Ok(Expression::Time)));
+        assert_eq!(parse("").unwrap_err(), "no expression found in input");
+        assert_eq!(parse("sum(x)").unwrap_err(), "1:4: parse error: unexpected character '('");
         assert!(parse("up{").is_err());
     }
 }
