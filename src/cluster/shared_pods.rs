@@ -80,7 +80,9 @@ impl SharedPods {
     pub(super) fn watch(&self, selector: &str, listed: &[PodView]) -> Option<BoxStream<'static, PodChange>> {
         let (tell, mut changes) = mpsc::unbounded_channel();
         let is_told = self.seen.send_if_modified(|seen| {
-            let sees = is_plain(selector) && seen.is_listed && !seen.is_blind;
+            // A listed pod that is not in the cache may have been deleted since, and no event would follow.
+            let is_cached = listed.iter().all(|pod| seen.pods.contains_key(&pod.uid));
+            let sees = is_plain(selector) && seen.is_listed && !seen.is_blind && is_cached;
             if sees {
                 let _ = tell.send(PodChange::Connected);
                 let _ = tell.send(PodChange::Listed(seen.picked(selector)));
@@ -227,8 +229,9 @@ mod tests {
             (vec!["connected".into(), "a".into()], vec!["connected".into(), "a".into()])
         );
         // What a run has listed itself may be newer.
-        let mut later = shared.watch("app=web", &[pod("c", "").pod]).unwrap();
-        assert_eq!(told(&mut later), ["connected", "a", "+c"]);
+        let mut later = shared.watch("app=web", &[pod("a", "").pod]).unwrap();
+        assert_eq!(told(&mut later), ["connected", "a", "+a"]);
+        assert!(shared.watch("app=web", &[pod("deleted", "").pod]).is_none());
         // A pod that somebody else labels belongs to somebody else.
         note(&shared, [PodChange::Seen(pod("a", "app=web,hash=2")), PodChange::Seen(pod("b", "app=db,x=y"))]);
         assert_eq!((told(&mut web), told(&mut one)), (vec!["+a".to_owned()], vec!["-a".to_owned()]));
