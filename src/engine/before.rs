@@ -55,8 +55,6 @@ pub struct Before<'a> {
 /// How much is asked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Depth {
-    /// For one line in the table of a fleet: what would change, and whether it may.
-    Overview,
     /// Nothing that only the API server's admission could answer.
     Client,
     /// For a plan. Who may not read the record still gets one.
@@ -121,15 +119,11 @@ impl Before<'_> {
         let plan = plan(&workload, owned, decided.recommendation.containers(), &decided.policy, self.version.minor);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
         let answers = async {
-            if matches!(depth, Depth::Overview | Depth::Client) {
-                Ok(Vec::new())
-            } else {
-                self.dry_runs(&workload, &plan, &pods).await
-            }
+            if depth == Depth::Client { Ok(Vec::new()) } else { self.dry_runs(&workload, &plan, &pods).await }
         };
         let (answers, nodes, quotas, node_scaler, runtimes) = tokio::join!(
             answers,
-            self.nodes(namespace, &plan, depth),
+            self.nodes(namespace, &plan),
             quotas(read, namespace),
             node_scalers::of_cluster(read, self.clock.now()),
             self.runtimes(&workload, &plan, &pods, &mut warnings)
@@ -161,14 +155,8 @@ impl Before<'_> {
         Ok((facts, version))
     }
 
-    async fn nodes(&self, namespace: &str, plan: &Plan, depth: Depth) -> Vec<NodeRoom> {
-        let ends_others = self.version.is_at_least(SINCE);
-        // A full node refuses a run only where others would have to leave it.
-        let detail = if depth == Depth::Overview && !ends_others {
-            Detail::Size
-        } else {
-            Detail::of(&plan.changes(), ends_others)
-        };
+    async fn nodes(&self, namespace: &str, plan: &Plan) -> Vec<NodeRoom> {
+        let detail = Detail::of(&plan.changes(), self.version.is_at_least(SINCE));
         let names = plan.busiest_nodes(detail.most_nodes());
         self.cluster.rooms.read(&self.connection.read, namespace, names, detail).await
     }

@@ -200,12 +200,8 @@ fn failed(error: &CommandError) -> Outcome {
     Outcome::new(error.exit, word, format!("{:#}", error.error))
 }
 
-/// The fewest pods first, and what grows before what shrinks: the least can go wrong there.
 fn in_order(all: &mut [One<'_>]) {
-    all.sort_by(|one, other| {
-        let key = |one: &One<'_>| (one.over.is_some(), one.member.asks.shrinks(), one.member.pods);
-        key(one).cmp(&key(other)).then_with(|| one.member.workload.cmp(&other.member.workload))
-    });
+    all.sort_by(|a, b| (a.over.is_some(), a.member.order()).cmp(&(b.over.is_some(), b.member.order())));
 }
 
 /// Puts them in order and asks once. `None`: the person said no.

@@ -71,9 +71,11 @@ async fn one<'a>(
         Ok(Some(workload)) => match look(session, request, workload).await {
             Ok(Looked::Found(found)) => {
                 (member.pods, member.changes) = request.verb.does(&found.run);
-                if request.verb == Verb::RollBack {
-                    member.asks = Asks::back(&found.run);
-                }
+                member.asks = match request.verb {
+                    Verb::RollBack => Asks::back(&found.run),
+                    Verb::Resume => Asks::resumed(&found.run),
+                    Verb::Abort => Asks::default(),
+                };
                 None
             }
             Ok(Looked::Idle(why)) => Some(idle(&why)),

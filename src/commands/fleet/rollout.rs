@@ -13,11 +13,11 @@ use crate::commands::formats;
 use crate::commands::plan::PlanArgs;
 use crate::commands::rollout::{DryRun, RolloutArgs, metrics, task};
 use crate::commands::screen::Screen;
-use crate::commands::session::Session;
+use crate::commands::session::{Session, warn};
 use crate::core::before::{Decided, Facts};
 use crate::core::consent::Consent;
 use crate::core::exit::Exit;
-use crate::core::fleet::{Asks, MaxFailed, Member, Outcome, Parallel};
+use crate::core::fleet::{MaxFailed, Member, Outcome, Parallel};
 use crate::core::rollout::event::{Event, Level};
 use crate::engine::before::{Depth, NoFacts};
 use crate::error::{CommandError, CommandResult};
@@ -48,7 +48,7 @@ pub async fn plan(args: &PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> Co
     formats::expect(&output.output, "rollout")?;
     let (sessions, silent) = args.fleet.connect(kube, output, "plan").await?;
     let (wanted, fleet) = (args.wanted.clone(), args.fleet.clone());
-    let rollout = RolloutArgs { wanted, fleet, dry_run: DryRun::Client, ..RolloutArgs::default() };
+    let rollout = RolloutArgs { wanted, fleet, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let (mut all, missing) = planned(&rollout, &sessions, args.history).await?;
     all.sort_by_key(|one| Reverse(one.member.risk()));
     let silent = silent || missing;
@@ -77,8 +77,7 @@ pub async fn wanted_by(args: &RolloutArgs, session: &Session) -> CommandResult<(
     Ok((wanted, left_out))
 }
 
-/// What is to be done in each cluster, as far as it can be told without asking its admission, and whether one of them had to be
-/// left out. `history`: the time whose use is looked at, too.
+/// Plans each workload, and returns whether a cluster was left out. A real run does its server dry run when it starts.
 async fn planned<'a>(
     args: &'a RolloutArgs,
     sessions: &'a [Session],
@@ -105,21 +104,23 @@ async fn planned<'a>(
         let mut member = Member::new(workload, context);
         let before = session.before();
         let asked = async {
-            let mut facts = before.ask(&decided, Depth::Overview).await?;
+            let depth = if args.dry_run == DryRun::Server { Depth::Plan } else { Depth::Client };
+            let mut facts = before.ask(&decided, depth).await?;
             // A run asks when its turn comes.
             if args.dry_run != DryRun::None {
                 before.add_past(&mut facts, &decided, history).await?;
+                warn(&facts.warnings);
             }
             Ok(facts)
         };
         let over = match asked.await {
             Ok(facts) => {
-                member.history.clone_from(&facts.past);
-                member.pods = facts.plan.to_change();
-                member.changes = plan_view::changes(decided.recommendation.containers(), &facts.plan);
-                member.asks = Asks::of(&facts.plan);
-                member.warning = facts.told_too_large(&decided);
-                member.startup_warning.clone_from(&facts.safety.startup_warning);
+                member = Member::planned(
+                    &facts,
+                    &decided,
+                    plan_view::changes(decided.recommendation.containers(), &facts.plan),
+                    member.context,
+                );
                 settled(&facts, &decided)
             }
             // One report is for several clusters, and not every workload is in each.

@@ -4,11 +4,13 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::MaxFailed;
+use crate::core::admission::Admission;
+use crate::core::before::{Decided, Facts};
 use crate::core::exit::Exit;
 use crate::core::journal::Run;
 use crate::core::past::{Found, Risk};
 use crate::core::plan::Plan;
-use crate::core::resources::Key;
+use crate::core::resources::{ContainerResources, Key};
 use crate::core::rollout::cause::Cause;
 use crate::core::rollout::event::{Event as RunEvent, PodState};
 use crate::core::rollout::outcome::{Conclusion, Ending, RunResult, Stop};
@@ -34,6 +36,9 @@ pub struct Member {
     /// Untested startup, or the downtime of `--verify-startup=replace`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub startup_warning: Option<String>,
+    /// Its nodes have too little free capacity for the change.
+    #[serde(skip)]
+    pub lacks_capacity: bool,
 }
 
 impl Member {
@@ -49,7 +54,34 @@ impl Member {
             history: Vec::new(),
             warning: None,
             startup_warning: None,
+            lacks_capacity: false,
         }
+    }
+
+    pub fn planned(facts: &Facts, decided: &Decided, changes: Vec<String>, context: Option<String>) -> Self {
+        let asks = match facts.admission(decided) {
+            Admission::Continue(run) if !run.intents.is_empty() => Asks::resumed(run),
+            Admission::Continue(_) | Admission::Fresh | Admission::Supersede(_) | Admission::Denied(_) => {
+                Asks::of(&facts.plan)
+            }
+        };
+        let shortage = facts.shortages().first().map(ToString::to_string);
+        Self {
+            workload: facts.workload.reference.clone(),
+            context,
+            pods: facts.plan.to_change(),
+            changes,
+            asks,
+            history: facts.past.clone(),
+            lacks_capacity: shortage.is_some(),
+            warning: facts.told_too_large(decided).or(shortage),
+            startup_warning: facts.safety.startup_warning.clone(),
+        }
+    }
+
+    /// Lowest risk first: increases before decreases, and fewer pods first. An increase that lacks capacity waits for the decreases.
+    pub fn order(&self) -> impl Ord {
+        (self.lacks_capacity, self.asks.shrinks(), self.pods, &self.workload)
     }
 
     pub fn risk(&self) -> Risk {
@@ -87,8 +119,25 @@ impl Asks {
 
     /// What pods ask for more when they go back to what they had before the run.
     pub fn back(run: &Run) -> Self {
+        Self::back_to(run, run.baselines())
+    }
+
+    /// The change of a whole run, including the pods resized before it was interrupted. The others count with the most common baseline.
+    pub fn resumed(run: &Run) -> Self {
+        if run.is_rolling_back() {
+            return Self::back(run);
+        }
+        let mut baselines = run.baselines();
+        if let Some((_, pods)) = baselines.first_mut() {
+            *pods = pods.saturating_add(run.started.eligible.saturating_sub(run.intents.len()));
+        }
+        let back = Self::back_to(run, baselines);
+        Self { millicores: back.millicores.saturating_neg(), bytes: back.bytes.saturating_neg() }
+    }
+
+    fn back_to(run: &Run, baselines: Vec<(ContainerResources, usize)>) -> Self {
         let mut sum = Self::default();
-        for (had, pods) in run.baselines() {
+        for (had, pods) in baselines {
             for (name, has) in &run.started.target {
                 let more = |key| {
                     let had = had.get(name).and_then(|block| block.get(key));

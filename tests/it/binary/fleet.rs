@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use kapr::sandbox::{Denied, Seen};
+use kapr::sandbox::{Denied, NodeConfig, SandboxConfig, Seen};
 use serde_json::Value;
 
 use super::process::{Cluster, Desk, Ended};
@@ -12,7 +12,11 @@ const QUICK: [&str; 4] = ["--steps=50%,100%", "--pause=0s", "--min-ready=1s", "-
 
 /// Deployments with two pods each; those of `bad` crash with the new value.
 async fn fleet(desk: &Desk, count: usize, bad: &[usize]) -> Cluster {
-    let cluster = Cluster::start(desk).await;
+    fleet_on(SandboxConfig::default(), desk, count, bad).await
+}
+
+async fn fleet_on(config: SandboxConfig, desk: &Desk, count: usize, bad: &[usize]) -> Cluster {
+    let cluster = Cluster::like(desk, config, str::to_owned).await;
     let (mut manifests, mut wanted) = (String::new(), String::new());
     for number in 0..count {
         let crashes = if bad.contains(&number) { "{sandbox.kapr.dev/crash-after-resize: 200ms}" } else { "{}" };
@@ -283,4 +287,30 @@ async fn a_job_has_what_it_takes() {
     }
     let again = desk.run(&[&["job", "-n", "shop", "-f", "all.yaml"], &flags[..]].concat());
     assert_eq!(again.code, Some(7), "two are done and one is denied: {again:?}");
+}
+
+fn result(ended: &Ended) -> Value {
+    serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fleet_plan_includes_the_server_dry_run() {
+    let desk = Desk::new();
+    let cluster = fleet(&desk, 1, &[]).await;
+    let range = "{apiVersion: v1, kind: LimitRange, metadata: {name: floor, namespace: shop}, \
+                 spec: {limits: [{type: Container, min: {cpu: 80m}}]}}";
+    cluster.sandbox.apply_yaml(range).await.unwrap();
+    assert_eq!(desk.run(&["plan", "-n", "shop", "-f", "all.yaml", "--parallel=2", "--exit-code"]).code, Some(7));
+    assert_eq!(outcomes(&rollout(&desk, &["--parallel=2", "--dry-run=server"])), counts(&[("refused", 1)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decrease_frees_capacity_before_the_increase_that_needs_it() {
+    let desk = Desk::new();
+    let config = SandboxConfig { nodes: vec![NodeConfig::new("node", "700m", "8Gi")], ..SandboxConfig::default() };
+    let _cluster = fleet_on(config, &desk, 2, &[]).await;
+    let wanted = std::fs::read_to_string(desk.dir.path().join("all.yaml")).unwrap();
+    desk.put("all.yaml", wanted.replacen("50m", "150m", 1));
+    let ended = rollout(&desk, &["--parallel=1"]);
+    assert_eq!((ended.code, &result(&ended)["items"][0]["workload"]["name"]), (Some(0), &"w1".into()), "{ended:?}");
 }

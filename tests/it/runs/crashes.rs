@@ -289,3 +289,9 @@ fn third_pod(stage: &Stage) -> String {
     let pod = pods.iter().find(|pod| pod["metadata"]["uid"] == *third.0).unwrap();
     pod["metadata"]["name"].as_str().unwrap().to_owned()
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_total_of_a_resumed_run_includes_pods_resized_earlier() {
+    let run = interrupted().await.record().await.run.unwrap();
+    assert_eq!((run.intents.len(), kapr::core::fleet::Asks::resumed(&run).millicores), (3, 11 * 50));
+}
