@@ -15,7 +15,7 @@ use crate::commands::conduct::{Stage, conduct_on, exit_of};
 use crate::commands::screen::Screen;
 use crate::commands::signals;
 use crate::core::exit::Exit;
-use crate::core::fleet::{Asks, Begun, Event, Fleet, Item, Member, Outcome, Place, Total};
+use crate::core::fleet::{Asks, Begun, Event, Fleet, Item, Member, Outcome, Place, Total, Waves, promotion};
 use crate::core::rollout::event::Event as RunEvent;
 use crate::engine::Door;
 use crate::error::{CommandError, CommandResult};
@@ -65,6 +65,11 @@ pub(super) async fn work(all: Vec<One<'_>>, order: Order<'_>) -> CommandResult {
     let mut fleet = Fleet::new(places, begun.parallel, begun.max_failed.of(all.len()));
     screen.tell(&Event::Begun(begun));
     let mut outcomes = all.iter().map(|one| one.over.clone()).collect::<Vec<_>>();
+    for member in 0..all.len() {
+        if outcomes[member].is_none() {
+            outcomes[member] = promotion_blocker(member, &all, &waves, &outcomes);
+        }
+    }
     for (member, over) in outcomes.iter().enumerate() {
         if let Some(over) = over {
             fleet.ended(member, exit_of(over.exit_code));
@@ -126,8 +131,12 @@ async fn work_on(
                 screen.tell(&Event::Notice(format!("wave {} of {} begins: {size}", wave + 1, last_wave + 1)));
             }
             let (part, stopped) = (Part { member, screen: screen.clone() }, stopped.clone());
+            let blocker = promotion_blocker(member, all, waves, outcomes);
             at_work.push(async move {
-                let outcome = run_one(&all[member], part, stopped).await;
+                let outcome = match blocker {
+                    Some(outcome) => Ok(outcome),
+                    None => run_one(&all[member], part, stopped).await,
+                };
                 (member, outcome.unwrap_or_else(|error| failed(&error)))
             });
         }
@@ -140,6 +149,16 @@ async fn work_on(
         }
     }
     signals.abort();
+}
+
+fn promotion_blocker(member: usize, all: &[One<'_>], waves: &[usize], outcomes: &[Option<Outcome>]) -> Option<Outcome> {
+    let Deed::Rollout(args, later) = &all[member].deed else { return None };
+    let Some(Waves::Contexts(_)) = args.fleet.waves else { return None };
+    (0..all.len()).filter(|other| waves[*other] < waves[member]).find_map(|other| {
+        let Deed::Rollout(_, earlier) = &all[other].deed else { return None };
+        let exit = exit_of(outcomes[other].as_ref()?.exit_code);
+        promotion::blocker(&later.recommendation, &earlier.recommendation, &all[other].member, exit)
+    })
 }
 
 /// An API server that falls silent is waited for so long before a workload is left for the next time.

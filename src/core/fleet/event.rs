@@ -39,6 +39,9 @@ pub struct Member {
     /// Its nodes have too little free capacity for the change.
     #[serde(skip)]
     pub lacks_capacity: bool,
+    /// An earlier run denied the revision.
+    #[serde(skip)]
+    pub is_denied: bool,
 }
 
 impl Member {
@@ -55,6 +58,7 @@ impl Member {
             warning: None,
             startup_warning: None,
             lacks_capacity: false,
+            is_denied: false,
         }
     }
 
@@ -74,6 +78,7 @@ impl Member {
             asks,
             history: facts.past.clone(),
             lacks_capacity: shortage.is_some(),
+            is_denied: matches!(facts.admission(decided), Admission::Denied(_)),
             warning: facts.told_too_large(decided).or(shortage),
             startup_warning: facts.safety.startup_warning.clone(),
         }

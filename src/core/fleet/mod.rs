@@ -4,6 +4,7 @@
 //! on with what was interrupted.
 
 mod event;
+pub mod promotion;
 mod waves;
 
 pub use event::{Asks, Begun, Event, Item, Member, Outcome, Total};

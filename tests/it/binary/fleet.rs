@@ -314,3 +314,19 @@ async fn a_decrease_frees_capacity_before_the_increase_that_needs_it() {
     let ended = rollout(&desk, &["--parallel=1"]);
     assert_eq!((ended.code, &result(&ended)["items"][0]["workload"]["name"]), (Some(0), &"w1".into()), "{ended:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_that_failed_in_one_wave_never_reach_the_next() {
+    let desk = Desk::new();
+    let [one, two] = two_clusters(&desk).await;
+    one.sandbox.behave("shop", "w0", |b| b.crash_after_resize = Some(Duration::ZERO));
+    // First within the failure budget, then as a retry that finds the revision denied.
+    for _ in 0..2 {
+        let ended = rollout_in_both(&desk, &["--waves=one,two", "--parallel=2", "--max-failed=1"]);
+        assert_eq!(ended.code, Some(8), "{ended:?}");
+        assert!(ended.stdout.contains("did not pass in context one"), "{ended:?}");
+    }
+    let resized =
+        |name| two.sandbox.requests().iter().any(|seen| seen.path.ends_with("/resize") && seen.path.contains(name));
+    assert_eq!((resized("/w0-"), resized("/w1-")), (false, true));
+}
