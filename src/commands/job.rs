@@ -61,8 +61,10 @@ pub async fn run(args: &JobArgs, session: &Session) -> CommandResult {
         return Err(CommandError::refused("no workload has something to change: there is nothing for a Job to do"));
     }
     let recommendations = all.iter().map(document).collect::<CommandResult<Vec<_>>>()?;
+    let max_failed = args.max_failed.of(all.len()).min(all.len());
     let name = args.name.clone().unwrap_or_else(|| {
-        let text = format!("{recommendations:?} {}", args.image);
+        // Covers every immutable field of the Job, so that `kubectl apply` accepts a rerun with other flags.
+        let text = format!("{recommendations:?} {} {max_failed} {:?}", args.image, args.reason);
         let hash = Sha256::digest(text.as_bytes());
         format!("kapr-{:02x}{:02x}{:02x}{:02x}", hash[0], hash[1], hash[2], hash[3])
     });
@@ -71,7 +73,7 @@ pub async fn run(args: &JobArgs, session: &Session) -> CommandResult {
         namespace: &session.connection.namespace,
         image: &args.image,
         parallel: args.parallel.of(all.len()).min(all.len()),
-        max_failed: args.max_failed.of(all.len()),
+        max_failed,
         reason: args.reason.as_deref(),
         recommendations,
     };
@@ -92,7 +94,7 @@ pub async fn run(args: &JobArgs, session: &Session) -> CommandResult {
 /// The recommendation with its settings, as a file of it.
 fn document(decided: &Decided) -> CommandResult<serde_json::Value> {
     let (policy, workload) = (&decided.policy, &decided.recommendation.workload);
-    if policy.analysis.is_on() && policy.analysis.prometheus.is_bound_here() {
+    if policy.queries_prometheus() && policy.analysis.prometheus.is_bound_here() {
         let sentence = format!(
             "{workload}: the way to Prometheus needs files or passwords of this machine, which a Job does not have"
         );
@@ -100,7 +102,7 @@ fn document(decided: &Decided) -> CommandResult<serde_json::Value> {
     }
     let mut document = Export { recommendation: &decided.recommendation, template: None, about: &[] }.document();
     document["spec"]["policy"] =
-        serde_json::to_value(policy.kept()).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+        serde_json::to_value(policy.redacted()).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     Ok(document)
 }
 
@@ -129,7 +131,7 @@ fn grants(all: &[Decided], account: &str) -> String {
         let here = all.iter().filter(|one| one.recommendation.workload.namespace == namespace);
         documents.push(grant_yaml(&rights(here.flat_map(purposes_of).collect(), true), namespace, account));
     }
-    let services = all.iter().filter(|one| one.policy.analysis.is_on());
+    let services = all.iter().filter(|one| one.policy.queries_prometheus());
     let services = services.filter_map(|one| Some(one.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
     for namespace in services.collect::<BTreeSet<_>>() {
         documents.push(grant_yaml(&rights_for(Purpose::Analyze), namespace, account));

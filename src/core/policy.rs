@@ -142,8 +142,18 @@ impl Policy {
     /// As the record keeps it: without passwords and tokens, and without what only matters before a run.
     #[must_use]
     pub fn kept(&self) -> Self {
+        Self { require_history: None, ..self.redacted() }
+    }
+
+    pub fn queries_prometheus(&self) -> bool {
+        self.analysis.is_on() || self.require_history.is_some()
+    }
+
+    /// Every setting, without passwords and tokens.
+    #[must_use]
+    pub fn redacted(&self) -> Self {
         let prometheus = self.analysis.prometheus.redacted();
-        Self { analysis: AnalysisPolicy { prometheus, ..self.analysis.clone() }, require_history: None, ..self.clone() }
+        Self { analysis: AnalysisPolicy { prometheus, ..self.analysis.clone() }, ..self.clone() }
     }
 }
 

@@ -21,8 +21,8 @@ pub struct FleetJob<'a> {
     pub recommendations: Vec<Json>,
 }
 
-/// A `ConfigMap` takes a MiB, names and all.
-const ROOM: usize = 900_000;
+/// `kubectl apply` copies a ConfigMap, as JSON, into an annotation of at most 256 KiB.
+const MAX_DATA_BYTES: usize = 240_000;
 /// Where the recommendations are in the container.
 const FOLDER: &str = "/fleet";
 /// How often a workload is tried again after an accident, such as a node that died.
@@ -56,13 +56,14 @@ impl FleetJob<'_> {
     fn config_maps(&self) -> Vec<Json> {
         let mut parts = vec![(0, serde_json::Map::new())];
         for (index, one) in self.recommendations.iter().enumerate() {
-            let text = yaml(one);
-            if parts.last().is_some_and(|(size, _)| size + text.len() > ROOM) {
+            let (key, text) = (format!("{index}.yaml"), yaml(one));
+            let bytes = json!({&key: text}).to_string().len();
+            if parts.last().is_some_and(|(size, _)| size + bytes > MAX_DATA_BYTES) {
                 parts.push((0, serde_json::Map::new()));
             }
             if let Some((size, data)) = parts.last_mut() {
-                *size += text.len();
-                data.insert(format!("{index}.yaml"), text.into());
+                *size += bytes;
+                data.insert(key, text.into());
             }
         }
         let map = |(part, (_, data)): (usize, (usize, serde_json::Map<String, Json>))| {

@@ -135,6 +135,11 @@ fn client(source: &PrometheusSource) -> Result<Client, Problem> {
         .redirect(redirect::Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
         .user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION")));
+    // The image of `job` has no system CA certificates, which plain HTTP does not need.
+    let is_plain = source.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| url.scheme() == "http");
+    if is_plain && Client::builder().build().is_err() {
+        builder = builder.tls_certs_only([]);
+    }
     let identity = match (&source.client_certificate_file, &source.client_key_file) {
         (Some(certificate), Some(key)) => Some((file_bytes(certificate)?, file_bytes(key)?)),
         (None, None) => None,

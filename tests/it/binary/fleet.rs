@@ -330,3 +330,20 @@ async fn values_that_failed_in_one_wave_never_reach_the_next() {
         |name| two.sandbox.requests().iter().any(|seen| seen.path.ends_with("/resize") && seen.path.contains(name));
     assert_eq!((resized("/w0-"), resized("/w1-")), (false, true));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_keeps_its_settings_and_can_be_applied() {
+    let desk = Desk::new();
+    let cluster = fleet(&desk, 1, &[]).await;
+    let url = format!("--prometheus-url=http://{}/prometheus", cluster.served.address());
+    let job = |flag| desk.run(&["job", "-n", "shop", "-f", "all.yaml", "--require-history=1h", &url, flag]).stdout;
+    let printed = job("--max-failed=9");
+    assert!(printed.contains("requireHistory") && printed.contains("maxFailedIndexes: 1\n"), "{printed}");
+    assert_ne!(printed.lines().next(), job("--max-failed=0").lines().next(), "an immutable field changes the name");
+
+    // As in the image, there are no CA certificates.
+    desk.put("none.pem", "");
+    let mut plan = desk.command(&["plan", "-n", "shop", "-f", "all.yaml", "--history=1h", &url]);
+    let plan = Ended::from(plan.env("SSL_CERT_FILE", "none.pem").env("SSL_CERT_DIR", "none").output().unwrap());
+    assert!(plan.stderr.contains("parse error"), "the query reached the sandbox: {plan:?}");
+}
