@@ -1,5 +1,6 @@
 //! A line for each change of a workload, for logs.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use jiff::Timestamp;
@@ -7,19 +8,36 @@ use jiff::Timestamp;
 use super::{has_contexts, name, stamped};
 use crate::core::fleet::{Event, Member};
 use crate::core::rollout::event::{Event as RunEvent, Level};
+use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::render::sink::Sink;
-use crate::render::{Reporter, text};
+use crate::render::{Reporter, text, wording};
 
 pub struct Plain {
     to: Sink,
     members: Vec<Member>,
     /// The steps of the run of each workload.
     steps: Vec<usize>,
+    /// The members that are waiting for their API server.
+    disconnected: BTreeSet<usize>,
 }
 
 impl Plain {
     pub fn new(to: Sink) -> Self {
-        Self { to, members: Vec::new(), steps: Vec::new() }
+        Self { to, members: Vec::new(), steps: Vec::new(), disconnected: BTreeSet::new() }
+    }
+
+    /// Logs waits for a lease, and an API server outage once per cluster.
+    fn of_wait(&mut self, member: usize, wait: Option<&WaitingOn>) -> Option<(&'static str, String)> {
+        let is_logged = if let Some(WaitingOn { reason: WaitReason::Cluster { .. }, .. }) = wait {
+            let is_first =
+                self.disconnected.iter().all(|other| self.members[*other].context != self.members[member].context);
+            self.disconnected.insert(member);
+            is_first
+        } else {
+            self.disconnected.remove(&member);
+            matches!(wait?.reason, WaitReason::Holder { .. })
+        };
+        wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", wording::waiting_for(wait))))
     }
 
     /// What a run says that is worth a line beside hundreds of others.
@@ -43,9 +61,9 @@ impl Plain {
             | RunEvent::Pod(_)
             | RunEvent::StepAtTarget { .. }
             | RunEvent::AnalysisStarted { .. }
-            | RunEvent::Looked { .. }
-            | RunEvent::Waiting { .. }
-            | RunEvent::Result(_) => None,
+            | RunEvent::Looked { .. } => None,
+            RunEvent::Waiting { on } => self.of_wait(member, on.as_ref()),
+            RunEvent::Result(_) => self.of_wait(member, None),
         }
     }
 }

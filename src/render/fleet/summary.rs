@@ -1,5 +1,6 @@
 //! The last words: a row for each workload, those that need eyes last, and what all of it came to.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 
@@ -119,8 +120,13 @@ fn next(total: &Total, has_contexts: bool) -> String {
     let mut add = |what: &str, how: &str| {
         let _ = writeln!(text, "{what:<20} {}", text::clean(how));
     };
-    if let Some(item) = first(&["validated"]) {
-        add("to keep the values", &on("adopt", item).replace(&item.member.workload.to_string(), "-l SELECTOR"));
+    let mut validated = BTreeMap::<_, Vec<&Item>>::new();
+    for item in total.items.iter().filter(|item| item.outcome.outcome == "validated") {
+        validated.entry((&item.member.context, &item.member.workload.namespace)).or_default().push(item);
+    }
+    for items in validated.values() {
+        let names = items.iter().map(|item| item.member.workload.to_string()).collect::<Vec<_>>();
+        add("to keep the values", &on("adopt", items[0]).replacen(&names[0], &names.join(" "), 1));
     }
     let odd = first(&["rolled back", "rollback incomplete", "held"]);
     if let Some(item) = odd.filter(|item| item.outcome.exit_code != 0) {

@@ -9,6 +9,7 @@ use super::summary::Summary;
 use crate::core::exit::Exit;
 use crate::core::fleet::{Asks, Begun, Event, Item, MaxFailed, Member, Outcome, Total};
 use crate::core::rollout::event::Event as RunEvent;
+use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 use crate::render::Reporter;
 use crate::render::live::Picture as _;
@@ -119,4 +120,18 @@ fn every_line_of_a_run_names_its_workload() {
     let (last, rest) = rest.split_last().unwrap();
     assert_eq!((&first["kind"], &last["kind"], &last["exitCode"]), (&"Fleet".into(), &"FleetResult".into(), &3.into()));
     assert!(rest.iter().all(|line| line["workload"]["name"].is_string() && line["at"].is_string()), "{rest:?}");
+}
+
+#[test]
+fn an_outage_is_logged_once_per_cluster() {
+    let on = Some(WaitingOn {
+        reason: WaitReason::Cluster { message: String::new() },
+        since: Timestamp::UNIX_EPOCH,
+        until: None,
+    });
+    let mut events = story(6);
+    events.extend([3, 4].map(|member| (70, Event::Of { member, event: RunEvent::Waiting { on: on.clone() } })));
+    let paper = Paper::default();
+    tell(&mut Plain::new(Sink::new(Box::new(paper.clone()))), &events);
+    assert_eq!(paper.text().matches("waiting for the API server").count(), 1);
 }
