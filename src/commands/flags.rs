@@ -25,6 +25,9 @@ const LATE: usize = 100;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Connection options")]
 pub struct KubeFlags {
+    /// Set for commands that promise to change nothing.
+    #[arg(skip)]
+    pub is_read_only: bool,
     /// Path to the kubeconfig file to use for CLI requests
     #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub kubeconfig: Option<PathBuf>,

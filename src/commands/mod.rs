@@ -139,6 +139,18 @@ impl Cli {
     }
 }
 
+impl Command {
+    fn is_read_only(&self) -> bool {
+        match self {
+            Self::Plan(_) | Self::Job(_) | Self::Export(_) | Self::Inject(_) => true,
+            Self::Rollout(args) => args.dry_run != rollout::DryRun::None,
+            Self::Evict(args) => args.dry_run != rollout::DryRun::None,
+            Self::Commit(args) => args.dry_run,
+            _ => false,
+        }
+    }
+}
+
 /// The whole command tree, with its help: for this process, for completion and for the generated references.
 pub fn command() -> clap::Command {
     help::shaped(Cli::command())
@@ -161,7 +173,8 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
 
 /// Runs one command line.
 pub async fn run(cli: Cli) -> CommandResult {
-    let Cli { command, kube, output } = cli;
+    let Cli { command, mut kube, output } = cli;
+    kube.is_read_only = command.is_read_only();
     if !matches!(command, Command::Report(_)) {
         output.output.expect_common().map_err(CommandError::usage)?;
     }

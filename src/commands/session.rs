@@ -38,6 +38,7 @@ pub struct Session {
     pub output: OutputFlags,
     /// The namespace was named with `-n`.
     is_namespace_given: bool,
+    is_read_only: bool,
     /// `--field-manager`.
     pub field_manager: String,
     /// What several runs in this cluster have on their way together.
@@ -86,6 +87,7 @@ impl Session {
             version,
             output: output.clone(),
             is_namespace_given: kube.namespace.is_some(),
+            is_read_only: kube.is_read_only,
             field_manager: kube.field_manager.clone(),
             connection,
             traffic: Traffic::default(),
@@ -110,6 +112,7 @@ impl Session {
             version: &self.version,
             operator: &self.holder.operator,
             field_manager: &self.field_manager,
+            is_read_only: self.is_read_only,
         }
     }
 

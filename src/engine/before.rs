@@ -26,7 +26,7 @@ use crate::core::analysis::preflight::{preflight, refuse_short_windows, window};
 use crate::core::analysis::selector::{Selector, Whose};
 use crate::core::before::{Decided, DryRun, Facts, Lack, LackOf, NextPods};
 use crate::core::eviction::event::Mode;
-use crate::core::journal::{Record, Run};
+use crate::core::journal::{Append, Record, Run};
 use crate::core::objection::{self, Objection};
 use crate::core::persist::Persist;
 use crate::core::plan::{Plan, plan};
@@ -50,6 +50,8 @@ pub struct Before<'a> {
     /// `user@host`.
     pub operator: &'a str,
     pub field_manager: &'a str,
+    /// A plan or a dry run, which must not update the record.
+    pub is_read_only: bool,
 }
 
 /// How much is asked.
@@ -175,7 +177,7 @@ impl Before<'_> {
     /// it first.
     pub async fn find(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         let found = self.cluster.glance(reference).await?;
-        if let Some(workload) = found.as_ref().filter(|workload| workload.carries.is_some()) {
+        if let Some(workload) = found.as_ref().filter(|workload| workload.carries.is_some() && !self.is_read_only) {
             // Who may only read sees it all the same.
             let _ = tokio::time::timeout(NOTING, self.note_news(workload)).await;
         }
@@ -211,7 +213,14 @@ impl Before<'_> {
 
     async fn record(&self, workload: &WorkloadView, depth: Depth) -> Result<(Stored, Vec<String>), StoreError> {
         match self.store.glance(&Subject::of(workload)).await {
-            Ok(stored) => Ok((stored, Vec::new())),
+            Ok(mut stored) => {
+                // Applies in memory what `find` would have recorded.
+                if let Some(entry) = stored.record.news(workload).filter(|_| self.is_read_only) {
+                    let append = Append::new(self.clock.now(), self.operator.to_owned(), vec![entry]);
+                    stored.record = stored.record.clone().append(append).unwrap_or(stored.record);
+                }
+                Ok((stored, Vec::new()))
+            }
             Err(error @ StoreError::Forbidden { .. }) if depth == Depth::Plan => {
                 let unknown = Stored { record: Record::default(), version: Version::Absent };
                 Ok((unknown, vec![format!("it is not known whether the revision is denied: {error}")]))

@@ -62,3 +62,33 @@ fn the_version_is_a_command_too() {
     let desk = Desk::new();
     assert_eq!(desk.run(&["version"]).stdout, desk.run(&["--version"]).stdout);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_does_not_record_that_values_reached_the_template() {
+    let desk = Desk::new();
+    let cluster = Cluster::start(&desk).await;
+    let run = |line: &str| {
+        let ended = desk.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    };
+    run("rollout --set requests.cpu=150m --persist=template --steps=100% --pause=0s --min-ready=0s -y");
+    let deploy = r#"[{"op": "add", "path": "/spec/template/spec/containers/0/image", "value": "web:2"}]"#;
+    cluster
+        .sandbox
+        .request("PATCH", "/apis/apps/v1/namespaces/shop/deployments/web", "application/json-patch+json", deploy.into())
+        .await
+        .unwrap();
+    for (line, writes) in [
+        ("plan --set requests.cpu=200m", false),
+        ("rollout --set requests.cpu=200m --dry-run=client", false),
+        ("status", true),
+    ] {
+        cluster.sandbox.clear_requests();
+        run(line);
+        assert_eq!(
+            cluster.sandbox.requests().iter().any(|seen| seen.is_write() && seen.path.contains("/configmaps")),
+            writes,
+            "{line}"
+        );
+    }
+}
