@@ -24,6 +24,7 @@ pub fn confirm(what: &str, yes: bool) -> CommandResult<bool> {
         return Err(CommandError::usage(format!("nobody can be asked here and --yes was not given: {what}"))
             .hint("add --yes to go on without a question"));
     }
+    super::progress::clear();
     say(&format!("{}\nGo on? [y/N] ", crate::render::text::clean(what)));
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;

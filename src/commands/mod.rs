@@ -40,6 +40,7 @@ pub mod job;
 pub mod persist;
 mod plan;
 pub mod policy_flags;
+mod progress;
 mod proven;
 pub mod reference;
 pub mod report;

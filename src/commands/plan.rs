@@ -7,6 +7,7 @@ use clap::Args;
 use super::document::show;
 use super::fleet::FleetArgs;
 use super::formats;
+use super::progress;
 use super::session::{Session, print, warn};
 use super::wanted_args::WantedArgs;
 use crate::core::before::{Decided, Facts};
@@ -52,8 +53,15 @@ pub async fn run(args: &PlanArgs, session: &Session) -> CommandResult {
     session.expect_resize()?;
     let (mut changes, mut refused) = (false, false);
     for (index, decided) in args.wanted.read(&session.here(), Some(session)).await?.into_iter().enumerate() {
-        let mut facts = session.before().ask(&decided, Depth::Plan).await?;
-        session.before().add_past(&mut facts, &decided, args.history).await?;
+        let mut facts =
+            progress::during(session.mode(), "planning", None, session.before().ask(&decided, Depth::Plan)).await?;
+        progress::during(
+            session.mode(),
+            "querying usage history",
+            None,
+            session.before().add_past(&mut facts, &decided, args.history),
+        )
+        .await?;
         warn(&facts.warnings);
         // A pipeline must not take a refusal for nothing to do.
         refused |= !facts.objections(&decided).is_empty();

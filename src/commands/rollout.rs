@@ -12,6 +12,7 @@ use super::fleet::FleetArgs;
 use super::follow::{Newer, expect_followable, follow};
 use super::formats;
 use super::plan::print_plan;
+use super::progress;
 use super::session::{Session, print, tell, warn};
 use super::wanted_args::WantedArgs;
 use super::workload_arg::full_name;
@@ -114,7 +115,8 @@ async fn one(args: &RolloutArgs, session: &Session, decided: &Decided, newer: Op
         DryRun::Server => Depth::Plan,
     };
     let read_at = Some(Instant::now());
-    let (facts, version) = session.before().ask_to_write(decided, depth).await?;
+    let (facts, version) =
+        progress::during(session.mode(), "planning", None, session.before().ask_to_write(decided, depth)).await?;
     warn(&facts.warnings);
     if args.dry_run != DryRun::None {
         return print_plan(session, decided, &facts);

@@ -8,6 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::document::summary_out;
 use super::flags::{KubeFlags, OutputFlags, OutputFormat};
+use super::progress;
 use super::screen::Screen;
 use super::terminal::Terminal;
 use crate::clock::{Clock, SystemClock};
@@ -63,6 +64,10 @@ const TRIES: usize = 10;
 impl Session {
     /// Connects as the flags say and asks the server for its version.
     pub async fn open(kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Self> {
+        progress::during(Self::mode_of(output), "connecting", None, Self::connect(kube, output, verb)).await
+    }
+
+    async fn connect(kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Self> {
         let unknown = || "unknown".to_owned();
         // A container often has no list of users.
         let user = whoami::username().ok().or_else(|| std::env::var("USER").ok()).unwrap_or_else(unknown);
@@ -177,7 +182,10 @@ impl Session {
 
     /// How this process shows a run, from its flags and surroundings.
     pub fn mode(&self) -> Mode {
-        let output = &self.output;
+        Self::mode_of(&self.output)
+    }
+
+    pub fn mode_of(output: &OutputFlags) -> Mode {
         let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != "false");
         let term = std::env::var("TERM").ok();
         let around = Surroundings {
@@ -215,7 +223,11 @@ fn hooks(level: u8, terminal: Terminal) -> Hooks {
     let warning: Hook<str> = Arc::new(|text| tell(&format!("Warning: {}\n", crate::render::text::clean(text))));
     let request: Option<Hook<RequestTrace>> =
         if level >= TRACE_FROM { Some(Arc::new(|trace| tell(&format!("{trace}\n")))) } else { None };
-    Hooks { warning: Some(warning), request, plugin: Some(Arc::new(move |talks| terminal.lend(*talks))) }
+    let plugin: Hook<bool> = Arc::new(move |talks| {
+        progress::clear();
+        terminal.lend(*talks);
+    });
+    Hooks { warning: Some(warning), request, plugin: Some(plugin) }
 }
 
 /// How far the API server's clock can be told from the time of one answer.
@@ -235,7 +247,7 @@ impl Clock for ServerClock {
 
 /// One text for stderr; nobody is left to tell when that fails.
 pub fn tell(text: &str) {
-    let _ = io::stderr().write_all(text.as_bytes());
+    progress::suspend(|| drop(io::stderr().write_all(text.as_bytes())));
 }
 
 /// What stops nothing, for stderr.

@@ -16,6 +16,7 @@ pub use self::rollout::{plan, run, run_in, wanted_by};
 use super::conduct::Task;
 use super::confirm::confirm;
 use super::flags::{KubeFlags, OutputFlags};
+use super::progress;
 use super::resume::Request;
 use super::rollout::RolloutArgs;
 use super::session::{Session, warn};
@@ -152,7 +153,9 @@ pub async fn connect(
         async move { Session::open(&kube, output, verb).await }
     };
     let (mut sessions, mut failed) = (Vec::new(), Vec::new());
-    for (context, opened) in contexts.iter().zip(join_all(contexts.iter().map(open)).await) {
+    let opened =
+        progress::during(Session::mode_of(output), "connecting", None, join_all(contexts.iter().map(open))).await;
+    for (context, opened) in contexts.iter().zip(opened) {
         match opened {
             Ok(session) => {
                 session.connection.share_answers();
@@ -171,8 +174,14 @@ pub async fn connect(
 }
 
 /// Looks at each workload, some at a time, in the order that they came in. `None`: it does not belong to the fleet.
-async fn looked<'a, T, F: Future<Output = Option<One<'a>>>>(all: Vec<T>, look: impl FnMut(T) -> F) -> Vec<One<'a>> {
-    iter(all).map(look).buffered(LOOKS).filter_map(std::future::ready).collect().await
+async fn looked<'a, T, F: Future<Output = Option<One<'a>>>>(
+    all: Vec<(&'a Session, T)>,
+    look: impl FnMut((&'a Session, T)) -> F,
+) -> Vec<One<'a>> {
+    let Some(mode) = all.first().map(|(session, _)| session.mode()) else { return Vec::new() };
+    let total = all.len();
+    let planned = iter(all).map(look).buffered(LOOKS).inspect(|_| progress::advance());
+    progress::during(mode, "planning", Some(total), planned.filter_map(std::future::ready).collect()).await
 }
 
 /// One cluster of several that the command does without.
