@@ -90,17 +90,22 @@ mod tests {
         }
         scribe.end(Ending::ValidatedWithoutPersistence, &[]);
         let run = scribe.record.validated().unwrap();
-        let proof = Proof::new(&pictures::reference(), &run, &scribe.record);
+        let proof = Proof::new(&pictures::reference(), &run, &scribe.record, &[]);
         insta::assert_snapshot!(proof.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod")), @"
         Set resources of deployment/payments in shop
 
         app: requests.cpu 20m -> 25m
 
-        Proven on the running pods by run 1 (3f9a2c01de) in context prod:
+        Validated on the running pods by run 1 (3f9a2c01de) in context prod:
         - 10%: 2 pods, passed after 72s
         - 25%: 3 pods, passed after 72s
         - 50%: 6 pods, passed after 72s
         - 100%: 11 pods, passed after 72s
+        Checks:
+        - resize applied: passed
+        - readiness: passed
+        - metrics: not checked
+        - startup: not checked
         Validated at 2026-03-01T10:04:48Z by ana@laptop.
         ");
     }
@@ -113,7 +118,7 @@ mod tests {
         scribe.end(Ending::ValidatedWithoutPersistence, &[]);
         let subject = |name: &str| {
             let workload = WorkloadRef { name: name.to_owned(), ..pictures::reference() };
-            Proof::new(&workload, &scribe.record.validated().unwrap(), &scribe.record).subject()
+            Proof::new(&workload, &scribe.record.validated().unwrap(), &scribe.record, &[]).subject()
         };
         assert_eq!(subject("web"), "Set resources of deployment/web in shop");
         assert_eq!(subject(&"w".repeat(43)), format!("Set resources of deployment/{}", "w".repeat(43)));

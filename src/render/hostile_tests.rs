@@ -19,6 +19,7 @@ use crate::core::rollout::event::Event;
 use crate::core::rollout::observation::ResizeAnswer;
 use crate::core::rollout::outcome::{Conclusion, Ending, Stop};
 use crate::core::rollout::waiting::WaitReason;
+use crate::core::startup::StartupFailure;
 use crate::core::status::Operator;
 use crate::core::testing;
 
@@ -78,14 +79,17 @@ fn poison_cause(cause: &mut Cause, bad: &str) {
         | Cause::Diverged { pod, message } => (*pod, *message) = (bad.into(), bad.into()),
         Cause::ResizeTimeout { pod, state, .. } => (*pod, *state) = (bad.into(), bad.into()),
         Cause::NotSent { pod, .. } | Cause::NotReady { pod, .. } => *pod = bad.into(),
-        Cause::Unhealthy { pod, container, message } => {
+        Cause::Unhealthy { pod, container, message }
+        | Cause::StartupFailed(StartupFailure { pod, container, message }) => {
             (*pod, *container, *message) = (bad.into(), bad.into(), bad.into());
         }
         Cause::Analysis { evaluator, message, query, .. } => {
             (*evaluator, *message, *query) = (bad.into(), bad.into(), bad.into());
         }
         Cause::Inconclusive { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
-        Cause::NothingLeft { message } | Cause::WorkloadGone { message } => *message = bad.into(),
+        Cause::NothingLeft { message } | Cause::WorkloadGone { message } | Cause::StartupInconclusive { message } => {
+            *message = bad.into()
+        }
         Cause::Displaces { pods } => *pods = vec![bad.into()],
         Cause::Asked { by } => *by = bad.into(),
     }
@@ -100,7 +104,10 @@ fn poison_reason(reason: &mut WaitReason, bad: &str) {
         | WaitReason::Boosted { pod, .. }
         | WaitReason::Settling { pod }
         | WaitReason::Evicting { pod, .. }
-        | WaitReason::Successor { pod } => {
+        | WaitReason::Successor { pod }
+        | WaitReason::Startup { pod }
+        | WaitReason::TrialDeletion { pod }
+        | WaitReason::Replacement { pod } => {
             *pod = bad.into();
         }
         WaitReason::Holder { workload, holder } => (*workload, *holder) = (bad.into(), bad.into()),

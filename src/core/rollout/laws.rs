@@ -130,7 +130,7 @@ impl World {
                 Effect::ReadBudgets => panic!("there is no budget in these worlds"),
                 Effect::Evict(target) => panic!("no eviction in these worlds, but {target:?}"),
                 Effect::Ask(questions) => panic!("no analysis in these worlds, but {questions:?}"),
-                effect @ (Effect::Keep(_) | Effect::Adopt(_) | Effect::LetGo) => {
+                effect @ (Effect::Keep(_) | Effect::Adopt(_) | Effect::LetGo | Effect::Startup(_)) => {
                     panic!("nothing is persisted in these worlds, but {effect:?}")
                 }
             }

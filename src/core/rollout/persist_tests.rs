@@ -60,7 +60,8 @@ fn written(step: &Step) -> Vec<&'static str> {
         | Effect::Ask(_)
         | Effect::Keep(_)
         | Effect::Adopt(_)
-        | Effect::LetGo => None,
+        | Effect::LetGo
+        | Effect::Startup(_) => None,
     });
     entries.flatten().map(Entry::name).collect()
 }

@@ -211,6 +211,8 @@ mod tests {
             last_entry_at: START,
             analysis: None,
             adoption: None,
+            startup: None,
+            has_trial_pod: false,
             preempted: Vec::new(),
             resumed: None,
         }
