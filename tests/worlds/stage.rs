@@ -376,6 +376,7 @@ impl Actor {
             version: &version,
             operator: &self.holder.operator,
             field_manager: &self.name,
+            is_read_only: false,
         };
         let facts = match before.ask(&decided, Depth::Run).await {
             Ok(facts) => facts,
