@@ -20,6 +20,7 @@ pub mod before;
 pub mod canary;
 pub mod consent;
 pub mod containers;
+pub mod control;
 pub mod eligibility;
 pub mod eviction;
 pub mod evidence;

@@ -6,6 +6,7 @@
 pub mod adopt;
 mod change;
 pub mod commit_message;
+pub mod control;
 pub mod document;
 pub mod evict;
 pub mod evidence;

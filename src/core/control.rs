@@ -1,0 +1,232 @@
+//! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
+
+use super::admission::can_roll_back;
+use super::journal::{Entry, Fate, Record, Run, Stage};
+use super::preemption::WayBack;
+use super::rollout::cause::Cause;
+use super::rollout::observation::Command;
+use super::rollout::outcome::Ending;
+
+/// An action on a recorded run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ControlAction {
+    Resume,
+    RollBack,
+    Abort,
+}
+
+/// The run and step that the user confirmed. The record may change while the prompt is open.
+#[derive(Clone, Copy, Debug)]
+pub struct ControlIntent {
+    action: ControlAction,
+    run: u32,
+    /// The step whose analysis is skipped.
+    skipped_step: Option<usize>,
+}
+
+/// Why an action does not apply.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ControlError {
+    NoRun,
+    Ended {
+        run: u32,
+    },
+    RolledBack {
+        run: u32,
+    },
+    /// An admission policy put the values into the template, so new pods would get them again.
+    Persisted {
+        run: u32,
+    },
+    NotAnalyzing {
+        run: u32,
+    },
+    /// Another run started after the confirmation.
+    RunChanged {
+        confirmed: u32,
+        current: u32,
+        by: String,
+    },
+    /// The run advanced to another step after the confirmation.
+    StepChanged {
+        run: u32,
+        confirmed: usize,
+        current: usize,
+    },
+    /// Restoring the old requests would preempt the pods that the message names.
+    WouldPreempt {
+        message: String,
+    },
+}
+
+impl ControlAction {
+    pub const fn subcommand(self) -> &'static str {
+        match self {
+            Self::Resume => "resume",
+            Self::RollBack => "rollback",
+            Self::Abort => "abort",
+        }
+    }
+
+    /// The first input of the state machine.
+    pub fn command(self, by: &str) -> Option<Command> {
+        match self {
+            Self::Resume => None,
+            Self::RollBack => Some(Command::RollBack { by: by.to_owned() }),
+            Self::Abort => Some(Command::Abort { by: by.to_owned() }),
+        }
+    }
+
+    /// Selects the run to act on.
+    pub fn select(self, record: &Record, skip_analysis: bool) -> Result<(&Run, ControlIntent), ControlError> {
+        let run = record.run.as_ref().ok_or(ControlError::NoRun)?;
+        let (number, is_rollback) = (run.started.run, self == Self::RollBack);
+        if let Stage::Ended { ending, .. } = &run.stage
+            && !(is_rollback && can_roll_back(run))
+        {
+            return Err(if matches!(ending, Ending::RolledBack { .. }) {
+                ControlError::RolledBack { run: number }
+            } else if is_rollback && matches!(ending, Ending::Persisted) {
+                ControlError::Persisted { run: number }
+            } else {
+                ControlError::Ended { run: number }
+            });
+        }
+        let skipped_step = if !skip_analysis {
+            None
+        } else if let Stage::Analyzing { step, .. } = run.stage {
+            Some(step)
+        } else {
+            return Err(ControlError::NotAnalyzing { run: number });
+        };
+        Ok((run, ControlIntent { action: self, run: number, skipped_step }))
+    }
+
+    /// Whether the action moves pods back to their old values.
+    pub const fn restores(self, run: &Run) -> bool {
+        match self {
+            Self::Resume => matches!(run.stage, Stage::RollingBack { keeps: false, .. }),
+            Self::RollBack => true,
+            Self::Abort => false,
+        }
+    }
+
+    /// Whether the run still has steps to analyze after this action.
+    pub fn needs_metrics(self, run: &Run) -> bool {
+        self == Self::Resume && !matches!(run.stage, Stage::RollingBack { .. } | Stage::Persisting { .. })
+    }
+
+    pub fn affected_pods(self, run: &Run) -> usize {
+        if self == Self::Resume && !self.restores(run) { run.started.eligible } else { resized_pods(run) }
+    }
+}
+
+impl ControlIntent {
+    /// The first entries to record, decided again while holding the lease.
+    pub fn first_entries(self, record: &Record, by: &str) -> Result<Vec<Entry>, ControlError> {
+        if let Some(run) = record.run.as_ref().filter(|run| run.started.run != self.run) {
+            return Err(ControlError::RunChanged { confirmed: self.run, current: run.started.run, by: run.by.clone() });
+        }
+        let (run, now) = self.action.select(record, self.skipped_step.is_some())?;
+        match self.skipped_step.zip(now.skipped_step) {
+            Some((confirmed, step)) if confirmed == step => Ok(vec![Entry::Passed { step }]),
+            Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
+            // The state machine only continues active runs, so a rollback reopens a finished one.
+            None if run.is_ended() => {
+                Ok(vec![Entry::RollbackStarted { cause: Cause::Asked { by: by.to_owned() }, keeps: false }])
+            }
+            None => Ok(Vec::new()),
+        }
+    }
+}
+
+impl ControlError {
+    /// Whether there is nothing to do, which counts as success in a fleet.
+    pub const fn is_noop(&self) -> bool {
+        matches!(self, Self::NoRun | Self::Ended { .. } | Self::RolledBack { .. })
+    }
+}
+
+/// Pods that the run has patched and no other client has changed since.
+pub fn resized_pods(run: &Run) -> usize {
+    run.intents.values().filter(|intent| intent.fate != Fate::Foreign).count()
+}
+
+/// Refuses a rollback that would preempt other pods, unless the command or the run allows that.
+pub fn check_preemption(capacity: &WayBack, run: &Run, allow_preemption: bool) -> Result<(), ControlError> {
+    match &capacity.leave {
+        Some(message) if !allow_preemption && !run.started.policy.allow_preemption => {
+            Err(ControlError::WouldPreempt { message: message.clone() })
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::collections::BTreeMap;
+
+    use jiff::Timestamp;
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::journal::{Append, Folded, Generations, RunStarted, SCHEMA, TakenPod};
+    use crate::core::pod::PodUid;
+    use crate::core::policy::Policy;
+    use crate::core::revision::Revision;
+    use crate::core::testing::containers;
+
+    /// A run that has selected two of five pods, followed by `more`.
+    pub(crate) fn record(more: Vec<Entry>) -> Record {
+        let started = RunStarted {
+            run: 1,
+            revision: Revision::try_from("a".repeat(64)).unwrap(),
+            workload_uid: "w".into(),
+            target: containers(&[("app", "requests.cpu=250m")]),
+            policy: Policy::default(),
+            eligible: 5,
+            reason: None,
+            origin: "--set".into(),
+            supersedes: None,
+            metrics: None,
+            history: Vec::new(),
+            whole_pods: false,
+            program: "0".into(),
+        };
+        let pod = |n: usize| TakenPod {
+            uid: PodUid::new(&format!("uid-{n}")),
+            name: format!("web-{n}").into(),
+            baseline: 0,
+            restarts: BTreeMap::new(),
+        };
+        let blocks = vec![containers(&[("app", "requests.cpu=10m")])];
+        let taken = Entry::Taken { step: 0, wanted: 2, blocks, pods: vec![pod(0), pod(1)] };
+        let entries = [vec![Entry::RunStarted(Box::new(started)), taken], more].concat();
+        let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
+        Record::fold(Folded::default(), [append]).unwrap()
+    }
+
+    #[rstest]
+    #[case::same_run(1, None, Ok(vec![]))]
+    #[case::other_run(2, None, Err(ControlError::RunChanged { confirmed: 2, current: 1, by: "ann@desk".into() }))]
+    #[case::other_step(1, Some(1), Err(ControlError::StepChanged { run: 1, confirmed: 1, current: 0 }))]
+    #[case::same_step(1, Some(0), Ok(vec![Entry::Passed { step: 0 }]))]
+    fn only_the_confirmed_run_and_step_are_acted_on(
+        #[case] run: u32,
+        #[case] skipped_step: Option<usize>,
+        #[case] want: Result<Vec<Entry>, ControlError>,
+    ) {
+        let at_target = Entry::AtTarget { step: 0, pods: 2, generations: Generations::default() };
+        let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
+        for action in [ControlAction::Resume, ControlAction::RollBack, ControlAction::Abort] {
+            assert_eq!(ControlIntent { action, run, skipped_step }.first_entries(&record, "bob@desk"), want);
+        }
+    }
+
+    #[test]
+    fn an_analysis_that_has_not_started_cannot_be_skipped() {
+        let error = ControlAction::Resume.select(&record(Vec::new()), true).unwrap_err();
+        assert_eq!(error, ControlError::NotAnalyzing { run: 1 });
+        assert!(!error.is_noop());
+    }
+}

@@ -1,0 +1,107 @@
+//! Prompts and errors of `resume`, `rollback` and `abort`.
+
+use super::text::plural;
+use super::wording::{changes, changes_back};
+use crate::core::control::{ControlAction, ControlError, resized_pods};
+use crate::core::journal::Run;
+use crate::core::status::command;
+use crate::core::workload::{WorkloadRef, WorkloadView};
+
+pub const fn title(action: ControlAction) -> &'static str {
+    match action {
+        ControlAction::Resume => "Resume",
+        ControlAction::RollBack => "Roll back",
+        ControlAction::Abort => "Abort",
+    }
+}
+
+/// The resource changes that the action makes, one per container.
+pub fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> {
+    match action {
+        ControlAction::Abort => Vec::new(),
+        _ if action.restores(run) => changes_back(&run.started.target, &run.baseline_blocks(), "→"),
+        _ => changes(&run.started.target, &run.baseline_blocks(), "→"),
+    }
+}
+
+/// What confirming the action does to the pods.
+pub fn effect(action: ControlAction, run: &Run) -> String {
+    let (resized, all) = (resized_pods(run), plural(run.started.eligible, "pod"));
+    let changes = resource_changes(action, run).join("; ");
+    match action {
+        ControlAction::Abort => format!("{resized} of {all} keep their current values, and no other pod is resized"),
+        _ if action.restores(run) => format!("{changes} on {}, all at once", plural(resized, "pod")),
+        _ => format!("{changes} on {all} ({resized} already started)"),
+    }
+}
+
+/// What the rollback of an adopted run does to the pod template.
+pub fn template_note(workload: &WorkloadView) -> String {
+    match workload.delivery {
+        Some(delivery) => format!(
+            "the template stays as {} has it; revert the change there and deploy it with `kubectl kapr adopt` to keep the pods",
+            delivery.source()
+        ),
+        None => {
+            "the template is restored too; applying a manifest with the new values would replace the pods".to_owned()
+        }
+    }
+}
+
+/// The message and its hints.
+pub fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (String, Vec<String>) {
+    let verb = title(action).to_lowercase();
+    let history = || vec![command("history", workload)];
+    let retry = || vec![command("status", workload), "to continue anyway, run the command again".to_owned()];
+    match error {
+        ControlError::NoRun => (format!("{workload} has no run to {verb}"), Vec::new()),
+        ControlError::Ended { run } => {
+            (format!("run {run} of {workload} has ended: there is nothing to {verb}"), history())
+        }
+        ControlError::RolledBack { run } => {
+            (format!("run {run} of {workload} is already rolled back: there is nothing to {verb}"), history())
+        }
+        ControlError::Persisted { run } => (
+            format!("the template of {workload} already has the values of run {run}"),
+            vec![format!("{}, then apply a manifest with other values", command("persist clear", workload))],
+        ),
+        ControlError::NotAnalyzing { run } => {
+            (format!("run {run} of {workload} has no analysis in progress to skip"), Vec::new())
+        }
+        ControlError::RunChanged { confirmed, current, by } => {
+            (format!("{by} started run {current} of {workload} after you confirmed run {confirmed}"), retry())
+        }
+        ControlError::StepChanged { run, confirmed, current } => {
+            (format!("run {run} of {workload} is now analyzing step {}, not {}", current + 1, confirmed + 1), retry())
+        }
+        ControlError::WouldPreempt { message } => (
+            message.clone(),
+            vec!["free capacity on the node, or pass --allow-preemption to preempt lower-priority pods".to_owned()],
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::control::tests::record;
+    use crate::core::journal::Entry;
+    use crate::core::rollout::cause::Cause;
+
+    #[rstest]
+    #[case(ControlAction::Resume, "app: requests.cpu 10m → 250m on 5 pods (2 already started)")]
+    #[case(ControlAction::RollBack, "app: requests.cpu 250m → 10m on 2 pods, all at once")]
+    #[case(ControlAction::Abort, "2 of 5 pods keep their current values, and no other pod is resized")]
+    fn the_prompt_describes_the_effect(#[case] action: ControlAction, #[case] want: &str) {
+        assert_eq!(effect(action, &record(Vec::new()).run.unwrap()), want);
+    }
+
+    #[test]
+    fn a_resumed_rollback_is_described_as_a_rollback() {
+        let cause = Cause::Asked { by: "ann@desk".into() };
+        let run = record(vec![Entry::RollbackStarted { cause, keeps: false }]).run.unwrap();
+        assert_eq!(effect(ControlAction::Resume, &run), effect(ControlAction::RollBack, &run));
+    }
+}
