@@ -1,8 +1,9 @@
 //! `status` and `history` of several clusters. One that does not answer, or does not have what was asked for, is named.
 
 use super::flags::{KubeFlags, OutputFlags};
-use super::fleet::{ContextsArg, connect};
+use super::fleet::ContextsArg;
 use super::history::{self, HistoryArgs};
+use super::pipeline::Clusters;
 use super::session::{Session, print, warn};
 use super::status::{self, StatusArgs};
 use crate::core::exit::Exit;
@@ -12,37 +13,32 @@ pub async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputFlags) -
     if args.watch {
         return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
     }
-    let (sessions, silent) = open(&args.clusters, kube, output, "status").await?;
+    let Clusters { sessions, is_partial } = open(&args.clusters, kube, output, "status").await?;
     if args.workload.workload.is_empty() {
         let exit = status::list(args, &sessions).await?;
-        return Ok(if silent { Exit::DoneExcept } else { exit });
+        return Ok(if is_partial { Exit::DoneExcept } else { exit });
     }
-    one_after_the_other(&sessions, silent, async |session| status::run(args, session).await).await
+    one_after_the_other(&sessions, is_partial, async |session| status::run(args, session).await).await
 }
 
 pub async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let (sessions, silent) = open(&args.clusters, kube, output, "history").await?;
+    let Clusters { sessions, is_partial } = open(&args.clusters, kube, output, "history").await?;
     let show = async |session: &Session| {
         if let "table" | "wide" = session.output.output.name() {
             print(&format!("context {}\n", session.connection.context.as_deref().unwrap_or("none")))?;
         }
         history::run(args, session).await
     };
-    one_after_the_other(&sessions, silent, show).await
+    one_after_the_other(&sessions, is_partial, show).await
 }
 
-async fn open(
-    clusters: &ContextsArg,
-    kube: &KubeFlags,
-    output: &OutputFlags,
-    verb: &str,
-) -> CommandResult<(Vec<Session>, bool)> {
-    connect(&clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, verb).await
+async fn open(clusters: &ContextsArg, kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Clusters> {
+    Clusters::open(&clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, verb).await
 }
 
 async fn one_after_the_other(
     sessions: &[Session],
-    silent: bool,
+    is_partial: bool,
     show: impl AsyncFn(&Session) -> CommandResult,
 ) -> CommandResult {
     let (mut failed, mut is_first) = (Vec::new(), true);
@@ -55,7 +51,7 @@ async fn one_after_the_other(
             failed.push(error);
         }
     }
-    Ok(ended(failed, sessions)?.max(if silent { Exit::DoneExcept } else { Exit::Done }))
+    Ok(ended(failed, sessions)?.max(if is_partial { Exit::DoneExcept } else { Exit::Done }))
 }
 
 /// Names one cluster of several that failed.

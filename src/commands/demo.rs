@@ -68,7 +68,7 @@ pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     if args.scenario.analyses() {
         stage.gather_metrics().await;
     }
-    let session = stage.session(output).await?;
+    let clusters = super::pipeline::Clusters::single(stage.session(output).await?);
     if args.scenario == Scenario::Deferred {
         tokio::spawn(make_room(stage.sandbox.clone()));
     }
@@ -76,11 +76,11 @@ pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
         tokio::spawn(stop_scraping(stage.sandbox.clone()));
     }
     let before = stage.pods();
-    let exit = rollout::run(&rollout_args(&script, args.scenario, &stage), &session).await?;
+    let exit = rollout::run_in(&rollout_args(&script, args.scenario, &stage), &clusters).await?;
     if args.scenario == Scenario::Persist && exit == Exit::Done {
         stage.deploy().await?;
         let workload = OptionalWorkloadArg { workload: vec!["deployment/web".to_owned()] };
-        status::run(&StatusArgs { workload, ..StatusArgs::default() }, &session).await?;
+        status::run(&StatusArgs { workload, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
     }
     if args.scenario == Scenario::Adopt && exit == Exit::Done {
         stage.apply_again(&before).await?;

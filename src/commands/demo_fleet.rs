@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::demo::{Stage, ended};
 use super::flags::OutputFlags;
-use super::fleet::{FleetArgs, run_in};
+use super::fleet::FleetArgs;
+use super::pipeline::Clusters;
 use super::policy_flags::PolicyFlags;
 use super::rollout::RolloutArgs;
 use super::session::say;
@@ -40,7 +41,7 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
     let fleet =
         FleetArgs { parallel: Some(Parallel::Count(4)), max_failed: Some(MaxFailed::Count(1)), ..FleetArgs::default() };
     let args = RolloutArgs { wanted: WantedArgs { source, policy }, fleet, yes: true, ..RolloutArgs::default() };
-    let exit = Box::pin(run_in(&args, &[session], false)).await?;
+    let exit = Box::pin(super::rollout::run_in(&args, &Clusters::single(session))).await?;
     let epilogue = "The one that crashed was rolled back, and its values are denied until somebody allows them. The others went on. The same \
                     command again would find them done.";
     ended("rollout", epilogue, exit, Exit::DoneExcept)

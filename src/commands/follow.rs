@@ -3,10 +3,11 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use super::conduct::Running;
+use super::conduct::{Beside, Running};
 use super::rollout::RolloutArgs;
 use super::session::Session;
 use crate::core::before::Decided;
+use crate::core::exit::Exit;
 use crate::core::rollout::observation::Command;
 use crate::engine::before::Depth;
 use crate::error::{CommandError, CommandResult};
@@ -15,7 +16,7 @@ use crate::error::{CommandError, CommandResult};
 const EVERY: Duration = Duration::from_secs(5);
 
 /// What was found to be newer than what is being rolled out.
-pub type Newer = Mutex<Option<Decided>>;
+type Newer = Mutex<Option<Decided>>;
 
 /// What cannot change, or cannot be read twice, cannot be followed.
 pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
@@ -31,7 +32,7 @@ pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandR
 }
 
 /// Comes back when the source wants something else and the run was told to stop for it.
-pub async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer: &Newer, run: Running) {
+async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer: &Newer, run: Running) {
     let mut said = String::new();
     loop {
         tokio::time::sleep(EVERY).await;
@@ -69,5 +70,20 @@ async fn look(args: &RolloutArgs, session: &Session, current: &Decided) -> Comma
     match facts.objections(&next).into_iter().next() {
         Some(first) => Err(first.into()),
         None => Ok(Some(next)),
+    }
+}
+
+/// Starts a new run whenever the source changes during the current one. The first confirmation covers all of them.
+pub async fn run(args: &RolloutArgs, session: &Session, mut spec: Decided) -> CommandResult {
+    let mut args = args.clone();
+    loop {
+        let newer = Newer::default();
+        let poll: Beside<'_> = Box::new(|run| Box::pin(follow(&args, session, &spec, &newer, run)));
+        let exit = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await?;
+        match newer.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner) {
+            Some(next) if matches!(exit, Exit::Done | Exit::DoneExcept | Exit::HeldByAnother) => spec = next,
+            _ => return Ok(exit),
+        }
+        args.yes = true;
     }
 }

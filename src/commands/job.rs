@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use clap::Args;
 use sha2::{Digest as _, Sha256};
 
-use super::fleet::{FleetArgs, wanted_by};
+use super::fleet;
 use super::formats;
+use super::pipeline::Clusters;
 use super::rollout::RolloutArgs;
 use super::session::{Session, print, tell, warn};
 use super::wanted_args::WantedArgs;
@@ -48,14 +49,16 @@ pub struct JobArgs {
     pub reason: Option<String>,
 }
 
-pub async fn run(args: &JobArgs, session: &Session) -> CommandResult {
+pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
+    let clusters = Clusters::single(session);
+    let session = &clusters.sessions[0];
     formats::expect(&session.output.output, "job")?;
     if let Some(name) = args.name.as_ref().filter(|name| !is_name(name, 52) || name.contains('.')) {
         let sentence = format!("--name {name:?}: lower-case letters, digits and '-' only, at most 52 characters");
         return Err(CommandError::usage(sentence));
     }
-    let rollout = RolloutArgs { wanted: args.wanted.clone(), fleet: FleetArgs::default(), ..RolloutArgs::default() };
-    let (all, left_out) = wanted_by(&rollout, session).await?;
+    let rollout = RolloutArgs { wanted: args.wanted.clone(), ..RolloutArgs::default() };
+    let (all, left_out) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
     warn(&left_out);
     if all.is_empty() {
         return Err(CommandError::refused("no workload has something to change: there is nothing for a Job to do"));

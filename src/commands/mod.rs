@@ -15,6 +15,7 @@ mod commit_result;
 pub mod completion;
 pub mod conduct;
 pub mod confirm;
+pub mod control;
 pub mod demo;
 mod demo_evict;
 mod demo_fleet;
@@ -38,6 +39,7 @@ pub mod history;
 pub mod inject;
 pub mod job;
 pub mod persist;
+mod pipeline;
 mod plan;
 pub mod policy_flags;
 mod progress;
@@ -45,7 +47,6 @@ mod proven;
 pub mod reference;
 pub mod report;
 pub mod respond;
-pub mod resume;
 pub mod revision;
 pub mod rollout;
 pub mod sandbox;
@@ -63,9 +64,10 @@ use std::ffi::OsString;
 
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
+use self::control::{ControlRequest, ResumeArgs, RollbackArgs};
 use self::flags::{KubeFlags, OutputFlags};
-use self::resume::{Going, Request, ResumeArgs, RollbackArgs, Verb};
 use self::session::Session;
+use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 use crate::source::Here;
@@ -96,9 +98,9 @@ pub enum Command {
     Rollout(rollout::RolloutArgs),
     Plan(plan::PlanArgs),
     Status(status::StatusArgs),
-    Resume(resume::ResumeArgs),
-    Rollback(resume::RollbackArgs),
-    Abort(resume::AbortArgs),
+    Resume(control::ResumeArgs),
+    Rollback(control::RollbackArgs),
+    Abort(control::AbortArgs),
     Adopt(adopt::AdoptArgs),
     History(history::HistoryArgs),
     Report(report::ReportArgs),
@@ -181,10 +183,8 @@ pub async fn run(cli: Cli) -> CommandResult {
     }
     let open = |verb| Session::open(&kube, &output, verb);
     match command {
-        Command::Rollout(args) if args.fleet.is_asked() => Box::pin(fleet::run(&args, &kube, &output)).await,
-        Command::Rollout(args) => rollout::run(&args, &open("rollout").await?).await,
-        Command::Plan(args) if args.fleet.is_asked() => Box::pin(fleet::plan(&args, &kube, &output)).await,
-        Command::Plan(args) => plan::run(&args, &open("plan").await?).await,
+        Command::Rollout(args) => Box::pin(rollout::run(&args, &kube, &output)).await,
+        Command::Plan(args) => Box::pin(plan::run(args, &kube, &output)).await,
         Command::Status(args) if args.clusters.is_asked() => across::status(&args, &kube, &output).await,
         Command::Status(args) => status::run(&args, &open("status").await?).await,
         Command::History(args) if args.clusters.is_asked() => across::history(&args, &kube, &output).await,
@@ -192,23 +192,21 @@ pub async fn run(cli: Cli) -> CommandResult {
         Command::Report(args) => Box::pin(report::run(&args, &open("report").await?)).await,
         Command::Denied(args) => allow::denied(&args, &open("denied").await?).await,
         Command::Allow(args) => allow::allow(&args, &open("allow").await?).await,
-        Command::Resume(ResumeArgs { on, skip_analysis, prometheus }) => {
-            let going = Going { prometheus: Some(&prometheus), skip_analysis, ..Going::default() };
-            resume::run(Request { verb: Verb::Resume, on: &on, going }, &kube, &output).await
+        Command::Resume(ResumeArgs { common, skip_analysis, prometheus }) => {
+            let request = ControlRequest::new(ControlAction::Resume, &common);
+            ControlRequest { prometheus: Some(&prometheus), skip_analysis, ..request }.run(&kube, &output).await
         }
-        Command::Rollback(RollbackArgs { on, allow_preemption }) => {
-            let going = Going { allow_preemption, ..Going::default() };
-            resume::run(Request { verb: Verb::RollBack, on: &on, going }, &kube, &output).await
+        Command::Rollback(RollbackArgs { common, allow_preemption }) => {
+            let request = ControlRequest::new(ControlAction::RollBack, &common);
+            ControlRequest { allow_preemption, ..request }.run(&kube, &output).await
         }
-        Command::Abort(args) => {
-            resume::run(Request { verb: Verb::Abort, on: &args.on, going: Going::default() }, &kube, &output).await
-        }
+        Command::Abort(args) => ControlRequest::new(ControlAction::Abort, &args.common).run(&kube, &output).await,
         Command::Adopt(args) => Box::pin(adopt::run(&args, &open("adopt").await?)).await,
         Command::Evict(args) => Box::pin(evict::run(&args, &open("evict").await?)).await,
         Command::Respond(args) => Box::pin(respond::run(&args, &open("respond").await?)).await,
         Command::Persist(args) => persist::run(&args, &open("persist").await?).await,
         Command::Revision(args) => revision::run(&args, &here(&kube)?).await,
-        Command::Job(args) => job::run(&args, &open("job").await?).await,
+        Command::Job(args) => job::run(&args, open("job").await?).await,
         Command::Export(args) => export::run(&args, &kube, &output).await,
         Command::Commit(args) => Box::pin(commit::run(&args, &open("commit").await?)).await,
         Command::Inject(args) => inject::run(&args, &kube, &output).await,

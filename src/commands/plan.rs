@@ -1,81 +1,96 @@
-//! `kubectl kapr plan`: the verdict for each pod, the steps, what cannot be undone; nothing is changed.
+//! `kubectl kapr plan`: a server dry run of `rollout`.
 
 use std::time::Duration;
 
 use clap::Args;
 
 use super::document::show;
-use super::fleet::FleetArgs;
-use super::formats;
-use super::progress;
+use super::flags::{KubeFlags, OWN, OutputFlags};
+use super::fleet::{self, FleetArgs};
+use super::pipeline::{Clusters, Operation, Target};
+use super::rollout::{DryRun, RolloutArgs};
 use super::session::{Session, print, warn};
 use super::wanted_args::WantedArgs;
+use super::{formats, progress};
 use crate::core::before::{Decided, Facts};
 use crate::core::exit::Exit;
-use crate::engine::before::Depth;
+use crate::engine::before::{Depth, NoFacts};
 use crate::error::CommandResult;
 use crate::render::plan_view;
 
 /// Show what a rollout would do, without changing anything
 ///
-/// A verdict for each pod, the pods of each step, and what could not be undone in place. The API server is asked with a
-/// dry run of the resize, once for each distinct kind of pod.
+/// Lists the eligibility of each pod, the pods of each step, and changes that cannot be undone in place. Sends a server
+/// dry run of the resize for each distinct pod spec.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::examples::PLAN)]
 pub struct PlanArgs {
     #[command(flatten)]
     pub wanted: WantedArgs,
-    /// Exit with 10 when there is something to change
+    /// Exit with 10 if there is something to change
     ///
-    /// With 7 when a rollout would be refused, as for a revision that is denied or where no pod is eligible.
-    #[arg(long, help_heading = super::flags::OWN)]
+    /// Exit with 7 if the rollout would be refused, for example because the revision is denied or no pod is eligible.
+    #[arg(long, help_heading = OWN)]
     pub exit_code: bool,
-    /// Also show what the containers used in this time, beside the new values; asks the Prometheus of --prometheus-url or
-    /// --prometheus-service
-    #[arg(long, help_heading = super::flags::OWN, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
+    /// Compare the new values with the usage over this period; requires --prometheus-url or --prometheus-service
+    #[arg(long, help_heading = OWN, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
     pub history: Option<Duration>,
     #[command(flatten)]
     pub fleet: FleetArgs,
 }
 
-impl PlanArgs {
-    pub const fn exit(&self, refused: bool, changes: bool) -> Exit {
-        match self.exit_code {
-            true if refused => Exit::RefusedBefore,
-            true if changes => Exit::ChangesPending,
-            _ => Exit::Done,
-        }
-    }
+/// What `--exit-code` reports.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PlanSummary {
+    pub is_refused: bool,
+    pub has_changes: bool,
 }
 
-pub async fn run(args: &PlanArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "plan")?;
-    session.expect_resize()?;
-    let (mut changes, mut refused) = (false, false);
-    for (index, decided) in args.wanted.read(&session.here(), Some(session)).await?.into_iter().enumerate() {
-        let mut facts =
-            progress::during(session.mode(), "planning", None, session.before().ask(&decided, Depth::Plan)).await?;
-        progress::during(
-            session.mode(),
-            "querying usage history",
-            None,
-            session.before().add_past(&mut facts, &decided, args.history),
-        )
-        .await?;
+pub async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    let PlanArgs { wanted, exit_code, history, fleet } = args;
+    // A fleet's plan is a stream of events, like a rollout.
+    formats::expect(&output.output, if fleet.is_asked() { "rollout" } else { "plan" })?;
+    let args = RolloutArgs { wanted, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
+    let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
+    let (targets, is_partial) = args.resolve(&clusters).await?;
+    let summary = if args.fleet.is_asked() {
+        Box::pin(fleet::plan(targets, &clusters, fleet::Options::rollout(&args, is_partial))).await?
+    } else {
+        print_each(&targets).await?
+    };
+    Ok(match exit_code {
+        true if summary.is_refused => Exit::RefusedBefore,
+        true if summary.has_changes => Exit::ChangesPending,
+        _ => Exit::Done,
+    })
+}
+
+/// The read-only part of preflight. A real run does the rest, including its server dry run, when it starts.
+pub async fn inspect(session: &Session, args: &RolloutArgs, spec: &Decided) -> Result<Facts, NoFacts> {
+    let (preflight, mode) = (session.before(), session.mode());
+    let depth = if args.dry_run == DryRun::Server { Depth::Plan } else { Depth::Client };
+    let mut facts = progress::during(mode, "planning", None, preflight.ask(spec, depth)).await?;
+    if args.dry_run != DryRun::None {
+        progress::during(mode, "querying usage history", None, preflight.add_past(&mut facts, spec, args.history))
+            .await?;
         warn(&facts.warnings);
-        // A pipeline must not take a refusal for nothing to do.
-        refused |= !facts.objections(&decided).is_empty();
-        changes |= facts.plan.to_change() + facts.plan.waiting() > 0;
+    }
+    Ok(facts)
+}
+
+/// Prints the full plan of each rollout.
+pub async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
+    let mut summary = PlanSummary::default();
+    for (index, Target { session, operation }) in targets.iter().enumerate() {
+        let Operation::Rollout(args, spec) = operation else { continue };
+        let facts = inspect(session, args, spec).await?;
+        summary.is_refused |= !facts.objections(spec).is_empty();
+        summary.has_changes |= facts.plan.to_change() + facts.plan.waiting() > 0;
         if index > 0 && session.output.output.name() == "yaml" {
             print("---\n")?;
         }
-        print_plan(session, &decided, &facts)?;
+        let view = plan_view::PlanView { context: session.connection.context.as_deref(), decided: spec, facts: &facts };
+        show(session, || plan_view::json(&view), |wide, columns| plan_view::table(&view, wide, columns))?;
     }
-    Ok(args.exit(refused, changes))
-}
-
-/// The plan on stdout, in the format that was asked for.
-pub fn print_plan(session: &Session, decided: &Decided, facts: &Facts) -> CommandResult {
-    let view = plan_view::PlanView { context: session.connection.context.as_deref(), decided, facts };
-    show(session, || plan_view::json(&view), |wide, columns| plan_view::table(&view, wide, columns))
+    Ok(summary)
 }

@@ -1,65 +1,63 @@
-//! `kubectl kapr rollout`: validate a recommendation on the running pods, step by step.
+//! `kubectl kapr rollout`.
 
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use tokio::time::Instant;
 
-use super::conduct::{Beside, Task, conduct};
-use super::confirm::agree;
-use super::flags::OWN;
-use super::fleet::FleetArgs;
-use super::follow::{Newer, expect_followable, follow};
-use super::formats;
-use super::plan::print_plan;
-use super::progress;
-use super::session::{Session, print, tell, warn};
+use super::conduct::Task;
+use super::flags::{KubeFlags, OWN, OutputFlags};
+use super::fleet::{self, FleetArgs};
+use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped};
+use super::session::Session;
 use super::wanted_args::WantedArgs;
-use super::workload_arg::full_name;
+use super::{follow, formats, plan};
 use crate::core::admission::Admission;
 use crate::core::before::{Decided, Facts, first_entries};
-use crate::core::consent::{Agreed, Consent};
+use crate::core::consent::Agreed;
 use crate::core::exit::Exit;
 use crate::core::persist::Persist;
 use crate::core::startup::preflight::description;
 use crate::engine::before::Depth;
 use crate::error::{CommandError, CommandResult};
-use crate::metrics::Metrics;
 use crate::render::plan_view;
-use crate::store::{Stored, Version};
+use crate::store::Stored;
 
-/// Validate a recommendation on the running pods of a workload, step by step
+/// Roll out a recommendation to the running pods of a workload as a canary
 ///
-/// Resizes a few pods in place, waits until pod status says that it happened, checks readiness, pauses, and goes on with
-/// more. Any failure puts every pod back to what it had, seen pod by pod. If the change was at fault, the recommendation is
-/// denied. Running it again with the same recommendation goes on where it stopped, from any machine.
+/// Resizes a few pods in place, waits until pod status shows the new values, checks readiness, pauses, and continues with
+/// more pods. Any failure rolls back every resized pod. If the values caused the failure, the revision is denied. Running
+/// the command again with the same recommendation resumes the run, from any machine.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::examples::ROLLOUT)]
 pub struct RolloutArgs {
     #[command(flatten)]
     pub wanted: WantedArgs,
-    /// Take over from an operator who is working on the workload
+    /// Take over from another process that holds the workload's lease
     #[arg(long, help_heading = OWN)]
     pub supersede: bool,
-    /// Look at the source while the run is in flight, and begin again when it recommends something else
+    /// Poll the source during the run, and restart when its recommendation changes
     #[arg(long, help_heading = OWN)]
     pub follow: bool,
-    /// Why, for the record
+    /// A reason to store with the run
     #[arg(long, help_heading = OWN, value_name = "TEXT")]
     pub reason: Option<String>,
     /// Stop after this long; the run can be resumed
     #[arg(long, help_heading = OWN, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
     pub timeout: Option<Duration>,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(short, long, help_heading = OWN)]
     pub yes: bool,
     #[command(flatten)]
     pub fleet: FleetArgs,
-    /// Only show what would be done: client or server
+    /// Only print the plan: client or server
     ///
-    /// Without the API server, or with its admission.
+    /// With server, the resize also passes through the API server's admission control.
     #[arg(long, help_heading = OWN, value_name = "MODE", value_enum, default_value_t, hide_default_value = true, hide_possible_values = true)]
     pub dry_run: DryRun,
+    /// `plan --history`.
+    #[arg(skip)]
+    pub history: Option<Duration>,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,147 +68,124 @@ pub enum DryRun {
     Server,
 }
 
-/// Several workloads are validated one after the other; the first that does not end well ends the command.
-pub async fn run(args: &RolloutArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "rollout")?;
-    session.expect_resize()?;
-    let mut all = args.wanted.read(&session.here(), Some(session)).await?;
+impl RolloutArgs {
+    /// The fleet flags, if any was given.
+    pub fn fleet(&self) -> Option<&FleetArgs> {
+        self.fleet.is_asked().then_some(&self.fleet)
+    }
+
+    /// Loads the recommendations for each cluster. Also returns whether a cluster was skipped.
+    pub async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, bool)> {
+        let (mut targets, mut is_partial) = (Vec::new(), clusters.is_partial);
+        for session in &clusters.sessions {
+            match self.wanted.read(&session.here(), Some(session)).await {
+                Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
+                Err(error)
+                    if clusters.sessions.len() > 1 && matches!(error.exit, Exit::RefusedBefore | Exit::Unexpected) =>
+                {
+                    warn_skipped(session.connection.context.as_deref(), &error);
+                    is_partial = true;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((targets, is_partial))
+    }
+
+    pub fn target<'a>(&'a self, session: &'a Session, spec: Decided) -> Target<'a> {
+        Target { session, operation: Operation::Rollout(self, Box::new(spec)) }
+    }
+}
+
+pub async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    formats::expect(&output.output, "rollout")?;
+    if args.follow && args.fleet.is_asked() {
+        return Err(CommandError::usage("--follow takes one workload and no fleet flags"));
+    }
+    run_in(args, &Clusters::connect(args.fleet(), kube, output, "rollout").await?).await
+}
+
+pub async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
+    let (targets, is_partial) = args.resolve(clusters).await?;
     if args.follow {
-        expect_followable(args, all.len())?;
-        if let Some(decided) = all.pop() {
-            return followed(args, session, decided).await;
-        }
+        follow::expect_followable(args, targets.len())?;
     }
-    let mut worst = Exit::Done;
-    for decided in &all {
-        let exit = Box::pin(one(args, session, decided, None)).await?;
-        worst = worst.max(exit);
-        if !matches!(exit, Exit::Done | Exit::DoneExcept) {
-            break;
+    match &targets[..] {
+        _ if args.fleet.is_asked() => {
+            Box::pin(fleet::run(targets, clusters, fleet::Options::rollout(args, is_partial))).await
         }
-    }
-    Ok(worst)
-}
-
-/// One run after the other, as long as the source changes while one is in flight. Who agreed to the first agreed to all.
-async fn followed(args: &RolloutArgs, session: &Session, mut decided: Decided) -> CommandResult {
-    let mut args = args.clone();
-    loop {
-        let newer = Newer::default();
-        let exit = Box::pin(one(&args, session, &decided, Some(&newer))).await?;
-        let newer = newer.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-        match newer {
-            Some(next) if matches!(exit, Exit::Done | Exit::DoneExcept | Exit::HeldByAnother) => decided = next,
-            _ => return Ok(exit),
+        _ if args.dry_run != DryRun::None => plan::print_each(&targets).await.map(|_| Exit::Done),
+        [Target { session, operation: Operation::Rollout(_, spec) }] if args.follow => {
+            follow::run(args, session, (**spec).clone()).await
         }
-        args.yes = true;
+        _ => run_in_sequence(&targets).await,
     }
 }
 
-async fn one(args: &RolloutArgs, session: &Session, decided: &Decided, newer: Option<&Newer>) -> CommandResult {
-    let reference = &decided.recommendation.workload;
-    let depth = match args.dry_run {
-        DryRun::None => Depth::Run,
-        DryRun::Client => Depth::Client,
-        DryRun::Server => Depth::Plan,
-    };
+pub async fn preflight(
+    session: &Session,
+    args: &RolloutArgs,
+    spec: &Decided,
+    warn: Warn<'_>,
+) -> CommandResult<Preflight> {
     let read_at = Some(Instant::now());
-    let (facts, version) =
-        progress::during(session.mode(), "planning", None, session.before().ask_to_write(decided, depth)).await?;
+    let (facts, version) = session.before().ask_to_write(spec, Depth::Run).await?;
     warn(&facts.warnings);
-    if args.dry_run != DryRun::None {
-        return print_plan(session, decided, &facts);
-    }
-    if let Some(first) = facts.objections(decided).into_iter().next() {
+    if let Some(first) = facts.objections(spec).into_iter().next() {
         return Err(first.into());
     }
-    if !facts.has_work(decided) {
-        print(&format!("{} unchanged: every eligible pod has these values\n", full_name(reference)))?;
-        return Ok(Exit::Done);
+    if !facts.has_work(spec) {
+        return Ok(Preflight::Unchanged);
     }
-    let metrics = metrics(session, decided, &facts)?;
-    let sentence = sentence(session, decided, &facts);
-    if args.yes {
-        warn(&facts.doubts(decided));
+    if let Admission::Continue(run) = facts.admission(spec)
+        && run.started.policy != facts.policy(spec).kept()
+    {
+        warn(&[format!("run {} keeps the settings it was started with", run.started.run)]);
     }
-    let consent = Consent { yes: args.yes, supersede: args.supersede };
-    let agreed = agree(session, &facts.workload, &sentence, consent).await?;
-    if agreed == Agreed::No {
-        return Ok(Exit::Done);
-    }
-    let beside =
-        newer.map(|newer| -> Beside<'_> { Box::new(move |run| Box::pin(follow(args, session, decided, newer, run))) });
-    conduct(session, Task { read_at, metrics, beside, ..task(args, decided, (facts, version), agreed) }).await
-}
-
-/// The way to the Prometheus that judges the run, if one does.
-pub(super) fn metrics(session: &Session, decided: &Decided, facts: &Facts) -> CommandResult<Option<Box<dyn Metrics>>> {
-    let analysis = facts.analysis(decided);
-    let metrics = session.before().metrics(&analysis, &decided.recommendation.workload.namespace);
-    let metrics = metrics.map_err(|error| CommandError::refused(error.to_string()))?;
-    warn(analysis.prometheus.warning().as_slice());
-    Ok(metrics)
-}
-
-/// A run that was agreed to.
-pub(super) fn task<'a>(
-    args: &RolloutArgs,
-    decided: &'a Decided,
-    (facts, version): (Facts, Version),
-    agreed: Agreed,
-) -> Task<'a> {
-    let start = facts.start(decided, args.reason.clone(), env!("CARGO_PKG_VERSION"));
-    let reference = &decided.recommendation.workload;
-    Task {
+    let reference = spec.recommendation.workload.clone();
+    let metrics = session.metrics(&facts.analysis(spec), &reference, warn)?;
+    let (prompt, warnings) = (prompt(session, spec, &facts), facts.doubts(spec));
+    let start = facts.start(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
+    let task = Task {
         workload: facts.workload,
-        read_at: None,
+        read_at,
         known: Some(Stored { record: facts.record, version }),
-        agreed,
-        revision: decided.revision(),
-        decide: Box::new(move |record| Ok(first_entries(record, reference, &start)?)),
+        agreed: Agreed::No,
+        revision: spec.revision(),
+        decide: Box::new(move |record| Ok(first_entries(record, &reference, &start)?)),
         command: None,
         timeout: args.timeout,
-        metrics: None,
+        metrics,
         beside: None,
-    }
+    };
+    Ok(Preflight::Ready(Box::new(Prepared { task, prompt, warnings })))
 }
 
-/// What is to be agreed to.
-fn sentence(session: &Session, decided: &Decided, facts: &Facts) -> String {
-    let question = match facts.admission(decided) {
-        Admission::Continue(run) => {
-            if run.started.policy != facts.policy(decided).kept() {
-                tell(&format!("Warning: run {} keeps the settings it was started with\n", run.started.run));
-            }
-            format!("Go on with run {} of", run.started.run)
-        }
+fn prompt(session: &Session, spec: &Decided, facts: &Facts) -> String {
+    let action = match facts.admission(spec) {
+        Admission::Continue(run) => format!("Resume run {} of", run.started.run),
         Admission::Supersede(run) => format!("Supersede run {} of", run.started.run),
         Admission::Fresh | Admission::Denied(_) => "Resize pods of".to_owned(),
     };
     let context = session.connection.context.as_deref().unwrap_or("none");
-    let (workload, plan) = (&decided.recommendation.workload, &facts.plan);
+    let (workload, plan) = (&spec.recommendation.workload, &facts.plan);
     let steps = plan.steps.iter().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
-    let changes = plan_view::changes(decided.recommendation.containers(), plan);
-    let kept = match decided.policy.persist {
+    let changes = plan_view::changes(spec.recommendation.containers(), plan);
+    let persistence = match spec.policy.persist {
         Persist::None => "",
-        Persist::Adopt => " Then the template gets them, without replacing a pod.",
-        Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => {
-            " Then an admission policy of the cluster keeps them."
-        }
+        Persist::Adopt => " Then the pod template is updated without replacing any pod.",
+        Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => " Then an admission policy keeps the values.",
     };
     let startup =
-        decided.policy.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
-    let least = plan.least_time(&decided.policy);
-    let time = if least.is_zero() {
+        spec.policy.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
+    let minimum = plan.least_time(&spec.policy);
+    let time = if minimum.is_zero() {
         String::new()
     } else {
-        format!(" That takes at least {}.", humantime::format_duration(least))
+        format!(" That takes at least {}.", humantime::format_duration(minimum))
     };
-    let doubts = facts.doubts(decided);
-    let doubts = doubts.iter().map(|doubt| format!(" Note: {doubt}{}", if doubt.ends_with('?') { "" } else { "." }));
-    let doubts = doubts.collect::<String>();
     format!(
-        "{question} {workload} in namespace {} of context {context}: {} on {} of {} pods (after each step: {steps}).{kept}{startup}{time}{doubts}",
+        "{action} {workload} in namespace {} of context {context}: {} on {} of {} pods (after each step: {steps}).{persistence}{startup}{time}",
         workload.namespace,
         changes.join("; "),
         plan.to_change(),

@@ -1,54 +1,52 @@
-//! Many workloads at once: one question, one failure budget, one table.
+//! Many workloads at once, with one prompt, one failure budget and one result table.
 
-mod on_run;
-mod rollout;
-mod work;
+mod execute;
+mod survey;
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use clap::Args;
-use futures::future::join_all;
-use futures::stream::{StreamExt as _, iter};
 
-pub use self::on_run::run as run_on_run;
-pub use self::rollout::{plan, run, run_in, wanted_by};
-use super::conduct::Task;
+use self::execute::execute;
+use self::survey::{Surveyed, survey};
 use super::confirm::confirm;
-use super::flags::{KubeFlags, OutputFlags};
-use super::progress;
-use super::resume::Request;
-use super::rollout::RolloutArgs;
-use super::session::{Session, warn};
+use super::control::ControlRequest;
+use super::pipeline::{Clusters, Operation, Target};
+use super::plan::PlanSummary;
+use super::rollout::{DryRun, RolloutArgs};
 use crate::core::before::Decided;
+use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
-use crate::core::fleet::{Asks, Begun, MaxFailed, Member, Outcome, Parallel, Waves};
-use crate::error::{CommandError, CommandResult};
+use crate::core::fleet::{Asks, Begun, MaxFailed, Member, Parallel, Waves};
+use crate::error::CommandResult;
 use crate::render::evidence::fleet_warnings;
 use crate::render::fleet;
 use crate::render::text::plural;
 
-/// Flags for many workloads at once.
+/// The number of refused workloads that the prompt names.
+const MAX_NAMED: usize = 3;
+
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Many workloads at once")]
 pub struct FleetArgs {
-    /// Work on so many workloads at once; auto takes a tenth of them
+    /// The number of workloads to process concurrently; auto is a tenth of them
     #[arg(long, value_name = "N|auto")]
     pub parallel: Option<Parallel>,
-    /// Begin nothing new once more workloads than this have failed
+    /// Start no further workload once more than this many have failed
     #[arg(long, value_name = "N|P%")]
     pub max_failed: Option<MaxFailed>,
     #[command(flatten)]
     pub clusters: ContextsArg,
-    /// Finish one part before the next: contexts such as staging,eu, or shares of the workloads such as 10%,100%
+    /// Finish each wave before the next: contexts such as staging,eu, or shares of the workloads such as 10%,100%
     #[arg(long, value_name = "WAVES")]
     pub waves: Option<Waves>,
 }
 
-/// Several clusters.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ContextsArg {
-    /// The clusters to work in, as contexts of the kubeconfig
+    /// The kubeconfig contexts to use
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', conflicts_with = "context")]
     pub contexts: Vec<String>,
 }
@@ -64,42 +62,8 @@ impl FleetArgs {
         self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.clusters.is_asked()
     }
 
-    async fn connect(&self, kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<(Vec<Session>, bool)> {
-        let connected = connect(&self.contexts(), kube, output, verb).await;
-        let (mut sessions, mut silent) = connected.map_err(|error| match self.waves {
-            Some(Waves::Contexts(_)) => {
-                error.hint("--waves takes contexts such as staging,eu, or shares of the workloads such as 10%,100%")
-            }
-            _ => error,
-        })?;
-        if let [one] = &sessions[..] {
-            one.expect_resize()?;
-        }
-        sessions.retain(|session| match session.expect_resize() {
-            Ok(()) => true,
-            Err(error) => {
-                left_out(session.connection.context.as_deref(), &error);
-                silent = true;
-                false
-            }
-        });
-        if sessions.is_empty() {
-            return Err(CommandError::refused("none of these clusters can resize pods in place"));
-        }
-        Ok((sessions, silent))
-    }
-
-    fn begun(&self, all: &[One<'_>], parallel: Parallel, max_failed: MaxFailed) -> Begun {
-        let ready = all.iter().filter(|one| one.over.is_none()).count();
-        Begun {
-            members: all.iter().map(|one| one.member.clone()).collect(),
-            parallel: self.parallel.unwrap_or(parallel).of(ready),
-            max_failed: self.max_failed.unwrap_or(max_failed),
-        }
-    }
-
-    /// The contexts to connect to; `None` is the one that `--context` or the kubeconfig names.
-    fn contexts(&self) -> Vec<Option<String>> {
+    /// The contexts to connect to; `None` is the current context.
+    pub fn contexts(&self) -> Vec<Option<String>> {
         match (&self.clusters.contexts[..], &self.waves) {
             ([], Some(Waves::Contexts(names))) => names.iter().cloned().map(Some).collect(),
             ([], _) => vec![None],
@@ -108,159 +72,139 @@ impl FleetArgs {
     }
 }
 
-/// So many workloads are looked at together before the question.
-const LOOKS: usize = 16;
-/// So many are named in it.
-const NAMED: usize = 3;
-
-/// A workload, before and while it is worked on.
-struct One<'a> {
-    session: &'a Session,
-    deed: Deed<'a>,
-    member: Member,
-    /// Nothing has to be done, or it cannot be begun.
-    over: Option<Outcome>,
+/// The fleet flags with the defaults of the command.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    parallel: Parallel,
+    max_failed: MaxFailed,
+    waves: Option<&'a Waves>,
+    /// The first words of the prompt.
+    action: &'static str,
+    /// The prompt's label for workloads that need no change.
+    unchanged: &'static str,
+    yes: bool,
+    is_dry_run: bool,
+    /// A cluster was skipped while its recommendations were loaded.
+    is_partial: bool,
 }
 
-/// What is done to a workload.
-enum Deed<'a> {
-    Rollout(&'a RolloutArgs, Box<Decided>),
-    OnRun(Request<'a>),
-}
-
-/// What a look at a workload, just before its turn, led to.
-enum Turn<'a> {
-    Work(Box<Task<'a>>),
-    Over(Outcome),
-}
-
-/// How the question speaks of what is done.
-struct Words {
-    deed: &'static str,
-    idle: &'static str,
-}
-
-/// Connects to all clusters at once. Whether one does not answer: that holds up nobody else.
-pub async fn connect(
-    contexts: &[Option<String>],
-    kube: &KubeFlags,
-    output: &OutputFlags,
-    verb: &str,
-) -> CommandResult<(Vec<Session>, bool)> {
-    let open = |context: &Option<String>| {
-        let context = context.clone().or_else(|| kube.context.clone());
-        let kube = KubeFlags { context, ..kube.clone() };
-        async move { Session::open(&kube, output, verb).await }
-    };
-    let (mut sessions, mut failed) = (Vec::new(), Vec::new());
-    let opened =
-        progress::during(Session::mode_of(output), "connecting", None, join_all(contexts.iter().map(open))).await;
-    for (context, opened) in contexts.iter().zip(opened) {
-        match opened {
-            Ok(session) => {
-                session.connection.share_answers();
-                sessions.push(session);
-            }
-            Err(error) => failed.push((context, error)),
+impl<'a> Options<'a> {
+    pub fn rollout(args: &'a RolloutArgs, is_partial: bool) -> Self {
+        Self {
+            parallel: args.fleet.parallel.unwrap_or(Parallel::Count(1)),
+            max_failed: args.fleet.max_failed.unwrap_or_default(),
+            waves: args.fleet.waves.as_ref(),
+            action: "Resize",
+            unchanged: "Already at the values",
+            yes: args.yes,
+            is_dry_run: args.dry_run != DryRun::None,
+            is_partial,
         }
     }
-    if sessions.is_empty() {
-        return Err(failed.swap_remove(0).1);
+
+    /// By default, one failure does not stop the other workloads.
+    pub fn control(fleet: &'a FleetArgs, request: ControlRequest<'_>) -> Self {
+        Self {
+            parallel: fleet.parallel.unwrap_or(Parallel::Auto),
+            max_failed: fleet.max_failed.unwrap_or(MaxFailed::Percent(100)),
+            waves: fleet.waves.as_ref(),
+            action: match request.action {
+                ControlAction::Resume => "Resume the runs on",
+                ControlAction::RollBack => "Roll back",
+                ControlAction::Abort => "Abort the runs on",
+            },
+            unchanged: "Nothing to do",
+            yes: request.args.yes,
+            is_dry_run: false,
+            is_partial: false,
+        }
     }
-    for (context, error) in &failed {
-        left_out(context.as_deref(), error);
-    }
-    Ok((sessions, !failed.is_empty()))
-}
 
-/// Looks at each workload, some at a time, in the order that they came in. `None`: it does not belong to the fleet.
-async fn looked<'a, T, F: Future<Output = Option<One<'a>>>>(
-    all: Vec<(&'a Session, T)>,
-    look: impl FnMut((&'a Session, T)) -> F,
-) -> Vec<One<'a>> {
-    let Some(mode) = all.first().map(|(session, _)| session.mode()) else { return Vec::new() };
-    let total = all.len();
-    let planned = iter(all).map(look).buffered(LOOKS).inspect(|_| progress::advance());
-    progress::during(mode, "planning", Some(total), planned.filter_map(std::future::ready).collect()).await
-}
-
-/// One cluster of several that the command does without.
-fn left_out(context: Option<&str>, error: &CommandError) {
-    let context = context.unwrap_or("none");
-    warn(&[format!("context {context} is left out: {:#}", error.error)]);
-}
-
-/// Why a workload cannot begin. Whoever could not be looked at has not failed.
-fn barred(error: &CommandError) -> Outcome {
-    match error.exit {
-        Exit::Unexpected => Outcome::new(Exit::RefusedBefore, "not tried", format!("{:#}", error.error)),
-        _ => failed(error),
+    /// The first event of the fleet.
+    fn started(self, all: &[Surveyed<'_>]) -> Begun {
+        Begun {
+            members: all.iter().map(|one| one.member.clone()).collect(),
+            parallel: self.parallel.of(all.iter().filter(|one| one.is_pending()).count()),
+            max_failed: self.max_failed,
+        }
     }
 }
 
-fn failed(error: &CommandError) -> Outcome {
-    let word = match error.exit {
-        Exit::RefusedBefore => "refused",
-        Exit::HeldByAnother => "busy",
-        Exit::Interrupted | Exit::Terminated => "interrupted",
-        Exit::TimedOut => "out of time",
-        _ => "failed",
+pub async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
+    let mut all = survey(targets, clusters).await;
+    sort_for_execution(&mut all);
+    let has_work = !options.is_dry_run && all.iter().any(Surveyed::is_pending);
+    if has_work && !confirm(&prompt(&all, options), options.yes)? {
+        return Ok(Exit::Done);
+    }
+    execute(all, Options { is_partial: options.is_partial || clusters.is_partial, ..options }).await
+}
+
+/// Prints the plans as one table, highest risk first.
+pub async fn plan(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult<PlanSummary> {
+    let mut all = survey(targets, clusters).await;
+    all.sort_by_key(|one| Reverse(one.member.risk()));
+    let summary = PlanSummary {
+        is_refused: options.is_partial || all.iter().any(|one| one.refusal().is_some()),
+        has_changes: all.iter().any(Surveyed::is_pending),
     };
-    Outcome::new(error.exit, word, format!("{:#}", error.error))
+    execute(all, options).await?;
+    Ok(summary)
 }
 
-fn in_order(all: &mut [One<'_>]) {
-    all.sort_by(|a, b| (a.over.is_some(), a.member.order()).cmp(&(b.over.is_some(), b.member.order())));
+/// The recommendations that change something, in execution order, and a warning for each refused one.
+pub async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<Decided>, Vec<String>) {
+    let mut all = survey(targets, clusters).await;
+    sort_for_execution(&mut all);
+    let warnings = all.iter().filter_map(|one| {
+        let workload = &one.member.workload;
+        Some(format!("left out: {workload} in {}: {}", workload.namespace, one.refusal()?))
+    });
+    let warnings = warnings.collect();
+    let specs = all.into_iter().filter(Surveyed::is_pending).filter_map(|one| match one.target.operation {
+        Operation::Rollout(_, spec) => Some(*spec),
+        Operation::Control(..) => None,
+    });
+    (specs.collect(), warnings)
 }
 
-/// Puts them in order and asks once. `None`: the person said no.
-fn agreed(
-    all: &mut [One<'_>],
-    words: &Words,
-    begun: impl FnOnce(&[One<'_>]) -> Begun,
-    yes: bool,
-) -> CommandResult<Option<Begun>> {
-    in_order(all);
-    let begun = begun(all);
-    let is_idle = all.iter().all(|one| one.over.is_some());
-    Ok((is_idle || confirm(&question(all, words, &begun), yes)?).then_some(begun))
+fn sort_for_execution(all: &mut [Surveyed<'_>]) {
+    all.sort_by(|a, b| (!a.is_pending(), a.member.order()).cmp(&(!b.is_pending(), b.member.order())));
 }
 
-fn question(all: &[One<'_>], words: &Words, begun: &Begun) -> String {
-    let ready = all.iter().filter(|one| one.over.is_none()).collect::<Vec<_>>();
+fn prompt(all: &[Surveyed<'_>], options: Options<'_>) -> String {
+    let pending = all.iter().filter(|one| one.is_pending()).map(|one| &one.member).collect::<Vec<_>>();
     let distinct = |of: fn(&Member) -> Option<&str>| {
-        let names = ready.iter().filter_map(|one| of(&one.member)).collect::<BTreeSet<_>>();
+        let names = pending.iter().filter_map(|member| of(member)).collect::<BTreeSet<_>>();
         names.into_iter().collect::<Vec<_>>().join(", ")
     };
-    let pods = ready.iter().map(|one| one.member.pods).sum();
-    let asks = ready.iter().fold(Asks::default(), |sum, one| sum.and(one.member.asks));
-    let refused = all.iter().filter_map(|one| Some((one, one.over.as_ref().filter(|over| over.exit_code != 0)?)));
-    let refused = refused.map(|(one, over)| format!("{}: {}", one.member.workload, over.reason)).collect::<Vec<_>>();
-    let unchanged = all.len() - ready.len() - refused.len();
-    let budget = match begun.max_failed {
+    let refused = all.iter().filter_map(|one| Some(format!("{}: {}", one.member.workload, one.refusal()?)));
+    let refused = refused.collect::<Vec<_>>();
+    let unchanged = all.len() - pending.len() - refused.len();
+    let budget = match options.max_failed {
         MaxFailed::Percent(100) => String::new(),
-        most => format!("; nothing new begins once more than {most} have failed"),
+        most => format!("; no further workload starts once more than {most} have failed"),
     };
     let mut text = format!(
         "{} {} of {} in {} of context {}{}. {} at a time{budget}.",
-        words.deed,
-        plural(pods, "pod"),
-        plural(ready.len(), "workload"),
+        options.action,
+        plural(pending.iter().map(|member| member.pods).sum(), "pod"),
+        plural(pending.len(), "workload"),
         distinct(|member| Some(&member.workload.namespace)),
         distinct(|member| member.context.as_deref()),
-        fleet::more_or_less(asks),
-        begun.parallel,
+        fleet::more_or_less(pending.iter().fold(Asks::default(), |sum, member| sum.and(member.asks))),
+        options.parallel.of(pending.len()),
     );
-    for warning in fleet_warnings(ready.iter().map(|one| &one.member)) {
+    for warning in fleet_warnings(pending.iter().copied()) {
         let _ = write!(text, " {warning}");
     }
     if unchanged > 0 {
-        let _ = write!(text, " {}: {unchanged}.", words.idle);
+        let _ = write!(text, " {}: {unchanged}.", options.unchanged);
     }
     if !refused.is_empty() {
-        let more = if refused.len() > NAMED { format!("; and {} more", refused.len() - NAMED) } else { String::new() };
-        let named = refused.iter().take(NAMED).cloned().collect::<Vec<_>>().join("; ");
-        let _ = write!(text, " {} cannot begin: {named}{more}.", refused.len());
+        let (named, rest) = refused.split_at(refused.len().min(MAX_NAMED));
+        let more = if rest.is_empty() { String::new() } else { format!("; and {} more", rest.len()) };
+        let _ = write!(text, " {} cannot start: {}{more}.", refused.len(), named.join("; "));
     }
     text
 }

@@ -1,4 +1,4 @@
-//! The work itself: who has a turn begins, one signal stops all, and one screen tells of everybody.
+//! Runs the workloads of a fleet in waves, with one signal handler and one live view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,29 +9,31 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Deed, FleetArgs, One, Turn, failed, on_run, rollout};
+use super::Options;
+use super::survey::{Surveyed, failed, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
-use crate::commands::conduct::{Stage, conduct_on, exit_of};
+use crate::commands::conduct::{Stage, Task, conduct_on, exit_of};
+use crate::commands::pipeline::{Operation, Preflight, Prepared, Target};
 use crate::commands::screen::Screen;
 use crate::commands::signals;
 use crate::core::exit::Exit;
-use crate::core::fleet::{Asks, Begun, Event, Fleet, Item, Member, Outcome, Place, Total, Waves, promotion};
-use crate::core::rollout::event::Event as RunEvent;
+use crate::core::fleet::{Asks, Event, Fleet, Item, Member, Outcome, Place, Total, Waves, promotion};
+use crate::core::rollout::event::{Event as RunEvent, Level};
 use crate::engine::Door;
 use crate::error::{CommandError, CommandResult};
-use crate::render::text::plural;
+use crate::render::text::{clean, plural};
 use crate::render::{Reporter, fleet};
 
-/// The signal that stops everybody.
-pub(super) type Stop = watch::Receiver<Option<i32>>;
+/// The number of the signal that stops all runs.
+type StopSignal = watch::Receiver<Option<i32>>;
 
-/// One of the runs speaks on the screen of all.
-struct Part {
+/// Forwards the events of one run to the fleet's view.
+struct MemberReporter {
     member: usize,
     screen: Screen<Event>,
 }
 
-impl Reporter for Part {
+impl Reporter for MemberReporter {
     fn event(&mut self, at: Timestamp, event: &RunEvent) {
         self.screen.event(at, &Event::Of { member: self.member, event: event.clone() });
     }
@@ -41,51 +43,41 @@ impl Reporter for Part {
     }
 }
 
-/// What a fleet is, besides its members.
-pub(super) struct Order<'a> {
-    pub args: &'a FleetArgs,
-    pub begun: Begun,
-    /// Only tells what would be done.
-    pub is_dry: bool,
-    /// A cluster that was asked for does not answer.
-    pub silent: bool,
-}
-
-pub(super) async fn work(all: Vec<One<'_>>, order: Order<'_>) -> CommandResult {
-    let Order { args, begun, is_dry, silent } = order;
-    let Some(first) = all.first().map(|one| one.session) else {
-        return Err(CommandError::refused("none of these clusters has one of the workloads"));
+pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
+    let (begun, is_dry) = (options.started(&all), options.is_dry_run);
+    let Some(first) = all.first().map(|one| one.target.session) else {
+        return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
     let (began, screen) = (first.clock.now(), first.screen(fleet::reporter));
     let contexts = all.iter().map(|one| one.member.context.as_deref()).collect::<Vec<_>>();
-    let waves = args.waves.as_ref().map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
+    let waves = options.waves.map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
     let clusters = contexts.iter().collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>();
     let cluster = |context| clusters.iter().position(|known| **known == context).unwrap_or_default();
     let places = waves.iter().zip(&contexts).map(|(wave, context)| Place { wave: *wave, cluster: cluster(*context) });
     let mut fleet = Fleet::new(places, begun.parallel, begun.max_failed.of(all.len()));
     screen.tell(&Event::Begun(begun));
-    let mut outcomes = all.iter().map(|one| one.over.clone()).collect::<Vec<_>>();
+    let mut outcomes = all.iter().map(|one| one.outcome.clone()).collect::<Vec<_>>();
     for member in 0..all.len() {
         if outcomes[member].is_none() {
             outcomes[member] = promotion_blocker(member, &all, &waves, &outcomes);
         }
     }
-    for (member, over) in outcomes.iter().enumerate() {
-        if let Some(over) = over {
-            fleet.ended(member, exit_of(over.exit_code));
-            screen.tell(&Event::Ended { member, outcome: over.clone() });
+    for (member, outcome) in outcomes.iter().enumerate() {
+        if let Some(outcome) = outcome {
+            fleet.ended(member, exit_of(outcome.exit_code));
+            screen.tell(&Event::Ended { member, outcome: outcome.clone() });
         }
     }
     if !is_dry {
-        screen.during(work_on(&all, &waves, &mut fleet, &screen, &mut outcomes)).await;
+        screen.during(schedule(&all, &waves, &mut fleet, &screen, &mut outcomes)).await;
     }
-    let left = |member: &Member| {
+    let not_run = |member: &Member| {
         let (exit, word) = if is_dry { (Exit::ChangesPending, "planned") } else { (Exit::RefusedBefore, "not tried") };
         Outcome::new(exit, word, member.doubt().filter(|_| is_dry).unwrap_or_default())
     };
     let items = all.into_iter().zip(outcomes);
     let items = items.map(|(one, outcome)| {
-        let outcome = outcome.unwrap_or_else(|| left(&one.member));
+        let outcome = outcome.unwrap_or_else(|| not_run(&one.member));
         let counts = is_dry || outcome.exit_code == 0;
         let asks = if counts { one.member.asks } else { Asks::default() };
         Item { member: Member { asks, ..one.member }, outcome }
@@ -94,7 +86,7 @@ pub(super) async fn work(all: Vec<One<'_>>, order: Order<'_>) -> CommandResult {
     let asks = items.iter().fold(Asks::default(), |sum, item| sum.and(item.member.asks));
     let exit = match fleet.exit() {
         _ if is_dry => Exit::Done,
-        Exit::Done if silent => Exit::DoneExcept,
+        Exit::Done if options.is_partial => Exit::DoneExcept,
         exit => exit,
     };
     screen.tell(&Event::Total(Total { exit_code: exit.code(), began, items, asks }));
@@ -102,22 +94,22 @@ pub(super) async fn work(all: Vec<One<'_>>, order: Order<'_>) -> CommandResult {
     Ok(exit)
 }
 
-/// Until nobody is at work and nothing new begins.
-async fn work_on(
-    all: &[One<'_>],
+/// Starts workloads as the scheduler allows, until none is running.
+async fn schedule(
+    all: &[Surveyed<'_>],
     waves: &[usize],
     fleet: &mut Fleet,
     screen: &Screen<Event>,
     outcomes: &mut [Option<Outcome>],
 ) {
     let (stop, stopped) = watch::channel(None);
-    let notice = "stopping: nothing new begins, requests in flight are let in; a second signal stops at once";
-    let last_words = "stopped at once; the same command again goes on".to_owned();
+    let notice = "stopping after the requests in flight; a second signal stops at once";
+    let exit_message = "stopped at once; run the same command again to resume".to_owned();
     let send = move |signal| {
         let _ = stop.send(Some(signal));
     };
-    let signals = tokio::spawn(signals::forward(screen.clone(), Event::Notice(notice.to_owned()), send, last_words));
-    let (mut at_work, mut is_told, mut told_wave) = (FuturesUnordered::new(), false, None);
+    let signals = tokio::spawn(signals::forward(screen.clone(), Event::Notice(notice.to_owned()), send, exit_message));
+    let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let last_wave = waves.iter().max().copied().unwrap_or_default();
     loop {
         if let Some(signal) = *stopped.borrow() {
@@ -125,58 +117,67 @@ async fn work_on(
         }
         while let Some(member) = fleet.begin() {
             let wave = waves[member];
-            if last_wave > 0 && told_wave.replace(wave) != Some(wave) {
+            if last_wave > 0 && current_wave.replace(wave) != Some(wave) {
                 let size = waves.iter().filter(|other| **other == wave).count();
                 let size = plural(size, "workload");
                 screen.tell(&Event::Notice(format!("wave {} of {} begins: {size}", wave + 1, last_wave + 1)));
             }
-            let (part, stopped) = (Part { member, screen: screen.clone() }, stopped.clone());
+            let (reporter, stopped) = (MemberReporter { member, screen: screen.clone() }, stopped.clone());
             let blocker = promotion_blocker(member, all, waves, outcomes);
-            at_work.push(async move {
+            running.push(async move {
                 let outcome = match blocker {
                     Some(outcome) => Ok(outcome),
-                    None => run_one(&all[member], part, stopped).await,
+                    None => run_member(&all[member].target, reporter, stopped).await,
                 };
                 (member, outcome.unwrap_or_else(|error| failed(&error)))
             });
         }
-        let Some((member, outcome)) = at_work.next().await else { break };
+        let Some((member, outcome)) = running.next().await else { break };
         fleet.ended(member, exit_of(outcome.exit_code));
         screen.tell(&Event::Ended { member, outcome: outcome.clone() });
         outcomes[member] = Some(outcome);
-        if fleet.is_spent() && !std::mem::replace(&mut is_told, true) {
+        if fleet.is_spent() && !std::mem::replace(&mut is_budget_reported, true) {
             screen.tell(&Event::Spent);
         }
     }
     signals.abort();
 }
 
-fn promotion_blocker(member: usize, all: &[One<'_>], waves: &[usize], outcomes: &[Option<Outcome>]) -> Option<Outcome> {
-    let Deed::Rollout(args, later) = &all[member].deed else { return None };
+fn promotion_blocker(
+    member: usize,
+    all: &[Surveyed<'_>],
+    waves: &[usize],
+    outcomes: &[Option<Outcome>],
+) -> Option<Outcome> {
+    let Operation::Rollout(args, later) = &all[member].target.operation else { return None };
     let Some(Waves::Contexts(_)) = args.fleet.waves else { return None };
     (0..all.len()).filter(|other| waves[*other] < waves[member]).find_map(|other| {
-        let Deed::Rollout(_, earlier) = &all[other].deed else { return None };
+        let Operation::Rollout(_, earlier) = &all[other].target.operation else { return None };
         let exit = exit_of(outcomes[other].as_ref()?.exit_code);
         promotion::blocker(&later.recommendation, &earlier.recommendation, &all[other].member, exit)
     })
 }
 
-/// An API server that falls silent is waited for so long before a workload is left for the next time.
-const SILENCE: Duration = Duration::from_mins(2);
+/// How long a workload that has not started waits for an unreachable API server.
+const OUTAGE_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Asks again what was asked before the question: that may be an hour ago.
-async fn run_one(one: &One<'_>, part: Part, stop: Stop) -> CommandResult<Outcome> {
-    let (session, until) = (one.session, Instant::now() + SILENCE);
-    let screen = Screen::new(Box::new(part), session.clock);
-    let task = loop {
-        let turn = match &one.deed {
-            Deed::Rollout(args, decided) => rollout::turn(session, args, decided, &screen).await,
-            Deed::OnRun(request) => on_run::turn(session, *request, &one.member.workload, &screen).await,
-        };
-        match turn {
-            Ok(Turn::Work(task)) => break task,
-            Ok(Turn::Over(outcome)) => return Ok(outcome),
-            Err(CommandError { exit: Exit::Unexpected, .. }) if Instant::now() < until && stop.borrow().is_none() => {
+/// Runs preflight only now, because the survey may be hours old.
+async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSignal) -> CommandResult<Outcome> {
+    let (session, deadline) = (target.session, Instant::now() + OUTAGE_TIMEOUT);
+    let screen = Screen::new(Box::new(reporter), session.clock);
+    let warn = |warnings: &[String]| {
+        for warning in warnings {
+            screen.tell(&RunEvent::Notice { level: Level::Warning, message: clean(warning).into_owned() });
+        }
+    };
+    let Prepared { task, warnings, .. } = loop {
+        match target.preflight(&warn).await {
+            Ok(Preflight::Ready(prepared)) => break *prepared,
+            Ok(Preflight::Unchanged) => return Ok(unchanged()),
+            Ok(Preflight::NothingToDo(reason)) => return Ok(nothing_to_do(&reason)),
+            Err(CommandError { exit: Exit::Unexpected, .. })
+                if Instant::now() < deadline && stop.borrow().is_none() =>
+            {
                 tokio::time::sleep(Duration::from_secs(2)).await;
             }
             Err(CommandError { exit: Exit::Unexpected, .. }) => {
@@ -185,9 +186,12 @@ async fn run_one(one: &One<'_>, part: Part, stop: Stop) -> CommandResult<Outcome
             Err(error) => return Err(error),
         }
     };
+    warn(&warnings);
+    // The fleet's prompt names no lease holder, so only --supersede takes over.
+    let agreed = target.consent().given(true, None);
     let door = Door::default();
     let stage = Stage { screen, door: &door, traffic: Some(&session.traffic), stop: Some(stop) };
-    let ended = Box::pin(conduct_on(session, *task, stage)).await;
-    session.traffic.note(&one.member.workload, BTreeMap::new());
-    Ok(Outcome::of(&ended?))
+    let result = Box::pin(conduct_on(session, Task { agreed, ..task }, stage)).await;
+    session.traffic.note(target.workload(), BTreeMap::new());
+    Ok(Outcome::of(&result?))
 }

@@ -1,0 +1,235 @@
+//! `kubectl kapr resume`, `rollback` and `abort`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use super::analysis_flags::PrometheusFlags;
+use super::conduct::Task;
+use super::flags::{KubeFlags, OutputFlags};
+use super::fleet::{self, FleetArgs};
+use super::formats;
+use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
+use super::session::Session;
+use super::wanted_args::SourceArgs;
+use super::workload_arg::{parse, parse_all};
+use crate::core::before::LackOf;
+use crate::core::consent::{Agreed, Consent};
+use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
+use crate::core::journal::Run;
+use crate::core::workload::{WorkloadRef, WorkloadView};
+use crate::engine::before::rights_to_run;
+use crate::error::{CommandError, CommandResult};
+use crate::metrics::Metrics;
+use crate::render::control;
+use crate::store::Subject;
+
+/// Resume an interrupted run
+///
+/// Works from any machine that can reach the cluster. Steps that have passed are not repeated.
+#[derive(Args, Clone, Debug)]
+pub struct ResumeArgs {
+    #[command(flatten)]
+    pub common: ControlArgs,
+    /// Treat the step under analysis as passed and continue with the next one
+    #[arg(long)]
+    pub skip_analysis: bool,
+    #[command(flatten)]
+    pub prometheus: PrometheusFlags,
+}
+
+/// Restore the previous values of every pod that the last run resized
+///
+/// Also works after a validated run. Completes when the status of every pod shows its previous values.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = super::examples::ROLLBACK)]
+pub struct RollbackArgs {
+    #[command(flatten)]
+    pub common: ControlArgs,
+    /// Restore requests even if the scheduler preempts lower-priority pods for them (Kubernetes 1.38)
+    #[arg(long)]
+    pub allow_preemption: bool,
+}
+
+/// End a run and leave its pods as they are
+///
+/// Resized pods keep the new values until they are replaced. Pending resizes are cancelled.
+#[derive(Args, Clone, Debug)]
+pub struct AbortArgs {
+    #[command(flatten)]
+    pub common: ControlArgs,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct ControlArgs {
+    /// One or more workloads, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
+    #[arg(value_name = "TYPE/NAME", required_unless_present = "filename", add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
+    pub workload: Vec<String>,
+    /// Select the workloads that this file, directory, URL or - has recommendations for; may be repeated
+    #[arg(short, long, value_name = "FILE")]
+    pub filename: Vec<String>,
+    /// Process the directory used in -f recursively
+    #[arg(short = 'R', long, requires = "filename")]
+    pub recursive: bool,
+    /// Take over from another process that holds the workload's lease
+    #[arg(long)]
+    pub supersede: bool,
+    /// Stop after this long; the run can be resumed
+    #[arg(long, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
+    pub timeout: Option<Duration>,
+    /// Skip the confirmation prompt
+    #[arg(short, long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub fleet: FleetArgs,
+}
+
+impl ControlArgs {
+    /// Whether the arguments can select more than one workload.
+    fn is_fleet(&self) -> bool {
+        let is_one = matches!(&self.workload[..], [_] | [_, _]) && parse(&self.workload, "default").is_ok();
+        self.fleet.is_asked() || !self.filename.is_empty() || !is_one && self.workload.len() > 1
+    }
+
+    async fn resolve(&self, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
+        if !self.is_fleet() {
+            return Ok(vec![parse(&self.workload, &session.connection.namespace)?]);
+        }
+        if self.filename.is_empty() {
+            return parse_all(&self.workload, &session.connection.namespace);
+        }
+        let source = SourceArgs {
+            workload: self.workload.clone(),
+            filename: self.filename.clone(),
+            recursive: self.recursive,
+            checked: true,
+            ..SourceArgs::default()
+        };
+        let loaded = source.read(&session.here(), None).await?;
+        Ok(loaded.into_iter().map(|one| one.recommendation.workload).collect())
+    }
+}
+
+/// The parsed command line of any of the three commands.
+#[derive(Clone, Copy, Debug)]
+pub struct ControlRequest<'a> {
+    pub action: ControlAction,
+    pub args: &'a ControlArgs,
+    pub allow_preemption: bool,
+    pub prometheus: Option<&'a PrometheusFlags>,
+    pub skip_analysis: bool,
+}
+
+/// A run that the action applies to.
+pub struct SelectedRun {
+    pub run: Run,
+    intent: ControlIntent,
+    metrics: Option<Box<dyn Metrics>>,
+    warnings: Vec<String>,
+}
+
+impl<'a> ControlRequest<'a> {
+    pub const fn new(action: ControlAction, args: &'a ControlArgs) -> Self {
+        Self { action, args, allow_preemption: false, prometheus: None, skip_analysis: false }
+    }
+
+    pub async fn run(self, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+        let (args, verb) = (self.args, self.action.subcommand());
+        formats::expect(&output.output, verb)?;
+        let fleet = args.is_fleet().then_some(&args.fleet);
+        let clusters = Clusters::connect(fleet, kube, output, verb).await?;
+        let mut targets = Vec::new();
+        for session in &clusters.sessions {
+            let workloads = args.resolve(session).await?.into_iter();
+            targets.extend(workloads.map(|workload| Target { session, operation: Operation::Control(self, workload) }));
+        }
+        match fleet {
+            Some(fleet) => Box::pin(fleet::run(targets, &clusters, fleet::Options::control(fleet, self))).await,
+            None => super::pipeline::run_in_sequence(&targets).await,
+        }
+    }
+
+    pub const fn consent(self) -> Consent {
+        Consent { yes: self.args.yes, supersede: self.args.supersede }
+    }
+
+    /// Finds the run and checks it. The inner error says why there is nothing to do.
+    pub async fn select(
+        self,
+        session: &Session,
+        workload: &WorkloadView,
+        warn: Warn<'_>,
+    ) -> CommandResult<Result<SelectedRun, CommandError>> {
+        let refusal = |error: ControlError| refusal(&error, self.action, &workload.reference);
+        let record = session.store.glance(&Subject::of(workload)).await?.record;
+        let (run, intent) = match self.action.select(&record, self.skip_analysis) {
+            Err(error) if error.is_noop() => return Ok(Err(refusal(error))),
+            selected => selected.map_err(refusal)?,
+        };
+        let mut metrics = None;
+        if self.action.needs_metrics(run) {
+            let mut analysis = run.started.policy.analysis.clone();
+            if let Some(given) = self.prometheus.and_then(PrometheusFlags::source) {
+                analysis.prometheus = analysis.prometheus.resumed(&given);
+            }
+            metrics = session.metrics(&analysis, &workload.reference, warn)?;
+        }
+        let mut warnings = Vec::new();
+        if self.action == ControlAction::RollBack {
+            let capacity = session.before().ask_back(workload, run).await?;
+            check_preemption(&capacity, run, self.allow_preemption).map_err(refusal)?;
+            warnings.extend(capacity.leave.into_iter().chain(capacity.too_full));
+            warnings.extend(run.adoption.as_ref().map(|_| control::template_note(workload)));
+        }
+        Ok(Ok(SelectedRun { run: run.clone(), intent, metrics, warnings }))
+    }
+
+    pub async fn preflight(
+        self,
+        session: &Session,
+        reference: &WorkloadRef,
+        warn: Warn<'_>,
+    ) -> CommandResult<Preflight> {
+        require_permissions(session, reference).await?;
+        let workload = session.workload(reference).await?;
+        let SelectedRun { run, intent, metrics, warnings } = match self.select(session, &workload, warn).await? {
+            Ok(selected) => selected,
+            Err(reason) => return Ok(Preflight::NothingToDo(reason)),
+        };
+        let (action, by, reference) = (self.action, session.holder.operator.clone(), reference.clone());
+        let prompt = format!(
+            "{} run {} (revision {}) of {reference} in namespace {} of context {}: {}.",
+            control::title(action),
+            run.started.run,
+            run.started.revision,
+            reference.namespace,
+            session.connection.context.as_deref().unwrap_or("none"),
+            control::effect(action, &run),
+        );
+        let task = Task {
+            workload,
+            read_at: None,
+            known: None,
+            agreed: Agreed::No,
+            revision: run.started.revision,
+            command: action.command(&by),
+            decide: Box::new(move |record| {
+                intent.first_entries(record, &by).map_err(|error| refusal(&error, action, &reference))
+            }),
+            timeout: self.args.timeout,
+            metrics,
+            beside: None,
+        };
+        Ok(Preflight::Ready(Box::new(Prepared { task, prompt, warnings })))
+    }
+}
+
+/// Reports all missing permissions at once, instead of failing on the first forbidden request.
+pub async fn require_permissions(session: &Session, workload: &WorkloadRef) -> CommandResult<()> {
+    Ok(session.before().expect(&workload.namespace, &rights_to_run(), LackOf::Work).await?)
+}
+
+fn refusal(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> CommandError {
+    let (message, hints) = control::error(error, action, workload);
+    CommandError { hints, ..CommandError::refused(message) }
+}

@@ -1,0 +1,130 @@
+//! The read-only pass over all workloads before the prompt: totals, order, and which workloads cannot start.
+
+use futures::stream::{StreamExt as _, iter};
+
+use crate::commands::control::{ControlRequest, require_permissions};
+use crate::commands::pipeline::{Clusters, Operation, Target};
+use crate::commands::rollout::RolloutArgs;
+use crate::commands::session::Session;
+use crate::commands::{plan, progress};
+use crate::core::before::Decided;
+use crate::core::control::ControlAction;
+use crate::core::exit::Exit;
+use crate::core::fleet::{Asks, Member, Outcome};
+use crate::engine::before::NoFacts;
+use crate::error::{CommandError, CommandResult};
+use crate::render::{control, plan_view};
+
+/// The number of workloads that are read concurrently.
+const CONCURRENCY: usize = 16;
+
+pub(super) struct Surveyed<'a> {
+    pub target: Target<'a>,
+    pub member: Member,
+    /// Set if there is nothing to do, or the workload cannot start.
+    pub outcome: Option<Outcome>,
+}
+
+impl Surveyed<'_> {
+    pub const fn is_pending(&self) -> bool {
+        self.outcome.is_none()
+    }
+
+    pub fn refusal(&self) -> Option<&str> {
+        self.outcome.as_ref().filter(|outcome| outcome.exit_code != 0).map(|outcome| outcome.reason.as_str())
+    }
+}
+
+enum Status {
+    Pending,
+    Settled(Outcome),
+    NotFound(CommandError),
+}
+
+/// Surveys the targets in their order. With several clusters, a workload may be missing from some of them.
+pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) -> Vec<Surveyed<'a>> {
+    for session in &clusters.sessions {
+        session.gather(targets.iter().filter(|one| std::ptr::eq(one.session, session)).map(Target::workload));
+    }
+    let total = targets.len();
+    let inspect = |target: Target<'a>| async move {
+        let session = target.session;
+        let mut member = Member::new(target.workload().clone(), session.connection.context.clone());
+        let status = match &target.operation {
+            Operation::Rollout(args, spec) => rollout_status(session, args, spec, &mut member).await,
+            Operation::Control(request, _) => control_status(session, *request, &mut member).await,
+        };
+        let outcome = match status {
+            Ok(Status::Pending) => None,
+            Ok(Status::Settled(outcome)) => Some(outcome),
+            Ok(Status::NotFound(_)) if clusters.sessions.len() > 1 => return None,
+            // A workload that could not be read does not count against the failure budget.
+            Err(CommandError { exit: Exit::Unexpected, error, .. }) => {
+                Some(Outcome::new(Exit::RefusedBefore, "not tried", format!("{error:#}")))
+            }
+            Ok(Status::NotFound(error)) | Err(error) => Some(failed(&error)),
+        };
+        Some(Surveyed { target, member, outcome })
+    };
+    let all = iter(targets).map(inspect).buffered(CONCURRENCY).inspect(|_| progress::advance());
+    let mode = clusters.sessions[0].mode();
+    progress::during(mode, "planning", Some(total), all.filter_map(std::future::ready).collect()).await
+}
+
+async fn rollout_status(
+    session: &Session,
+    args: &RolloutArgs,
+    spec: &Decided,
+    member: &mut Member,
+) -> CommandResult<Status> {
+    let facts = match plan::inspect(session, args, spec).await {
+        Err(NoFacts::Absent(reason)) => return Ok(Status::NotFound(reason.into())),
+        facts => facts?,
+    };
+    let changes = plan_view::changes(spec.recommendation.containers(), &facts.plan);
+    *member = Member::planned(&facts, spec, changes, member.context.take());
+    match facts.objections(spec).into_iter().next() {
+        Some(first) => Err(first.into()),
+        None if facts.has_work(spec) => Ok(Status::Pending),
+        None => Ok(Status::Settled(unchanged())),
+    }
+}
+
+async fn control_status(session: &Session, request: ControlRequest<'_>, member: &mut Member) -> CommandResult<Status> {
+    require_permissions(session, &member.workload).await?;
+    let Some(workload) = session.find(&member.workload).await? else {
+        return Ok(Status::NotFound(session.before().absent(&member.workload).await.into()));
+    };
+    // Preflight prints the warnings when the workload starts.
+    let run = match request.select(session, &workload, &|_| {}).await? {
+        Ok(selected) => selected.run,
+        Err(reason) => return Ok(Status::Settled(nothing_to_do(&reason))),
+    };
+    member.pods = request.action.affected_pods(&run);
+    member.changes = control::resource_changes(request.action, &run);
+    member.asks = match request.action {
+        ControlAction::RollBack => Asks::back(&run),
+        ControlAction::Resume => Asks::resumed(&run),
+        ControlAction::Abort => Asks::default(),
+    };
+    Ok(Status::Pending)
+}
+
+pub(super) fn unchanged() -> Outcome {
+    Outcome::new(Exit::Done, "unchanged", "")
+}
+
+pub(super) fn nothing_to_do(reason: &CommandError) -> Outcome {
+    Outcome::new(Exit::Done, "nothing to do", reason.error.to_string())
+}
+
+pub(super) fn failed(error: &CommandError) -> Outcome {
+    let status = match error.exit {
+        Exit::RefusedBefore => "refused",
+        Exit::HeldByAnother => "busy",
+        Exit::Interrupted | Exit::Terminated => "interrupted",
+        Exit::TimedOut => "out of time",
+        _ => "failed",
+    };
+    Outcome::new(error.exit, status, format!("{:#}", error.error))
+}
