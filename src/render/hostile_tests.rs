@@ -88,7 +88,7 @@ fn poison_cause(cause: &mut Cause, bad: &str) {
         }
         Cause::Inconclusive { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
         Cause::NothingLeft { message } | Cause::WorkloadGone { message } | Cause::StartupInconclusive { message } => {
-            *message = bad.into()
+            *message = bad.into();
         }
         Cause::Displaces { pods } => *pods = vec![bad.into()],
         Cause::Asked { by } => *by = bad.into(),

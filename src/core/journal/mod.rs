@@ -165,7 +165,7 @@ impl Record {
 
     fn next(mut self, entry: Entry, at: Timestamp, by: &str) -> Result<Self, JournalError> {
         match entry {
-            Entry::RunStarted(started) => self.start(*started, at, by),
+            Entry::RunStarted(started) => return self.start(*started, at, by),
             Entry::Denied { revision, cause } => {
                 let (run, target) = self
                     .run
@@ -173,27 +173,21 @@ impl Record {
                     .map_or((0, ContainerResources::new()), |run| (run.started.run, run.started.target.clone()));
                 let denial = Denial { run, at, by: by.to_owned(), cause, target };
                 self.folded.denied.insert(revision.full().to_owned(), denial);
-                Ok(self)
             }
             Entry::Allowed { revision } => {
                 self.folded.denied.remove(revision.full());
-                Ok(self)
             }
             Entry::Wish { revision } => {
                 self.wish = Some((revision, by.to_owned()));
-                Ok(self)
             }
             Entry::Persisted { revision } => {
                 self.note_persisted(&revision, at);
-                Ok(self)
             }
             Entry::PersistenceCleared => {
                 self.note_cleared();
-                Ok(self)
             }
             Entry::PersistenceRestored => {
                 self.note_restored();
-                Ok(self)
             }
             entry @ (Entry::Taken { .. }
             | Entry::AtTarget { .. }
@@ -224,9 +218,9 @@ impl Record {
                 }
                 run.taken_up(&entry, at, by);
                 run.apply(entry, at)?;
-                Ok(self)
             }
         }
+        Ok(self)
     }
 
     fn start(mut self, started: RunStarted, at: Timestamp, by: &str) -> Result<Self, JournalError> {

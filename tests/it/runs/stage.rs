@@ -10,6 +10,7 @@ use kapr::core::adopt::fit;
 use kapr::core::adopt::request::AdoptRequest;
 use kapr::core::analysis::gate::Server;
 use kapr::core::before::first_entries;
+use kapr::core::control::ControlAction;
 use kapr::core::journal::{Entry, Record, RunStarted};
 use kapr::core::policy::Policy;
 use kapr::core::recommendation::Recommendation;
@@ -253,29 +254,23 @@ impl Actor {
             Wish::Rollout(..) => self.store.read(&Subject { workload: web(), uid: uid.clone() }).await.ok(),
             _ => None,
         };
-        let by = self.holder.operator.clone();
+        let by = self.holder.operator.as_str();
+        let mut control = |action: ControlAction| -> Decide<'_, String> {
+            first = action.command(by);
+            Box::new(move |record, _| {
+                let entries = action.select(record, false).and_then(|(_, intent)| intent.first_entries(record, by));
+                entries.map_err(|error| format!("{error:?}"))
+            })
+        };
         let decide: Decide<'_, String> = match wish {
             Wish::Rollout(values, policy) => {
                 let recommendation = recommendation(values);
                 Box::new(move |record, _| start(record, &recommendation, policy.clone(), &uid, eligible))
             }
             Wish::Adopt(request) => adopt(request, workload.clone()),
-            Wish::Resume => Box::new(|record, _| match record.active() {
-                Some(_) => Ok(Vec::new()),
-                None => Err("nothing to resume".to_owned()),
-            }),
-            Wish::RollBack => {
-                first = Some(Command::RollBack { by: by.clone() });
-                Box::new(move |record, _| {
-                    let run = record.run.as_ref().ok_or("no run")?;
-                    let cause = kapr::core::rollout::cause::Cause::Asked { by: by.clone() };
-                    Ok(if run.is_ended() { vec![Entry::RollbackStarted { cause, keeps: false }] } else { Vec::new() })
-                })
-            }
-            Wish::Abort => {
-                first = Some(Command::Abort { by });
-                Box::new(|_, _| Ok(Vec::new()))
-            }
+            Wish::Resume => control(ControlAction::Resume),
+            Wish::RollBack => control(ControlAction::RollBack),
+            Wish::Abort => control(ControlAction::Abort),
             Wish::TakeOver(_) => unreachable!("taken apart above"),
         };
         let operator = Operator {

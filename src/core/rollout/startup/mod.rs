@@ -94,10 +94,10 @@ impl Rollout {
                 );
             }
             Some(StartupCheck::Inconclusive { message }) => {
-                self.roll_back(Cause::StartupInconclusive { message }, observation, out)
+                self.roll_back(Cause::StartupInconclusive { message }, observation, out);
             }
             Some(StartupCheck::Pending { .. } | StartupCheck::Passed) if is_adopted => {
-                self.finish_adoption(observation, out)
+                self.finish_adoption(observation, out);
             }
             Some(StartupCheck::Pending { .. } | StartupCheck::Passed) | None => return None,
         }
