@@ -20,7 +20,7 @@ pub fn confirm(what: &str, yes: bool) -> CommandResult<bool> {
     if yes {
         return Ok(true);
     }
-    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+    if !can_prompt() {
         return Err(CommandError::usage(format!("nobody can be asked here and --yes was not given: {what}"))
             .hint("add --yes to go on without a question"));
     }
@@ -67,6 +67,10 @@ fn at_work(lease: &LeaseView, now: Timestamp) -> Option<String> {
         None => format!("It is held by {who}{since}, who is asked to stop first."),
         Some(heard) => format!("It is held by {who}, {heard}."),
     })
+}
+
+pub fn can_prompt() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
 #[cfg(test)]

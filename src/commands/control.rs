@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::analysis_flags::PrometheusFlags;
 use super::conduct::Task;
+use super::credentials::CredentialGuard;
 use super::flags::{KubeFlags, OutputFlags};
 use super::fleet::{self, FleetArgs};
 use super::formats;
@@ -169,10 +170,12 @@ impl<'a> ControlRequest<'a> {
         let mut metrics = None;
         if self.action.needs_metrics(run) {
             let mut analysis = run.started.policy.analysis.clone();
-            if let Some(given) = self.prometheus.and_then(PrometheusFlags::source) {
-                analysis.prometheus = analysis.prometheus.resumed(&given);
+            let named = self.prometheus.and_then(PrometheusFlags::source);
+            if let Some(named) = &named {
+                analysis.prometheus = analysis.prometheus.resumed(named);
             }
-            metrics = session.metrics(&analysis, &workload.reference, warn)?;
+            let guard = CredentialGuard { session, named: named.as_ref(), yes: self.args.yes, warn };
+            metrics = guard.metrics(&analysis, &workload.reference)?;
         }
         let mut warnings = Vec::new();
         if self.action == ControlAction::RollBack {

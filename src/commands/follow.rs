@@ -59,9 +59,10 @@ async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer:
 
 /// The recommendation of the same workload, if it is another one that may be tried.
 async fn look(args: &RolloutArgs, session: &Session, current: &Decided) -> CommandResult<Option<Decided>> {
-    let mut wanted = args.wanted.clone();
-    wanted.source.quiet = true;
-    let all = wanted.read(&session.here(), Some(session)).await?;
+    // No prompt may interrupt the run.
+    let mut args = RolloutArgs { yes: true, ..args.clone() };
+    args.wanted.source.quiet = true;
+    let all = args.load(session).await?;
     let workload = &current.recommendation.workload;
     let next = all.into_iter().find(|one| one.recommendation.workload == *workload);
     let Some(next) = next.filter(|next| next.recommendation != current.recommendation) else { return Ok(None) };

@@ -16,6 +16,7 @@ pub mod completion;
 pub mod conduct;
 pub mod confirm;
 pub mod control;
+mod credentials;
 pub mod demo;
 mod demo_evict;
 mod demo_fleet;

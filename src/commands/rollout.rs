@@ -6,10 +6,11 @@ use clap::{Args, ValueEnum};
 use tokio::time::Instant;
 
 use super::conduct::Task;
+use super::credentials::CredentialGuard;
 use super::flags::{KubeFlags, OWN, OutputFlags};
 use super::fleet::{self, FleetArgs};
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped};
-use super::session::Session;
+use super::session::{Session, warn};
 use super::wanted_args::WantedArgs;
 use super::{follow, formats, plan};
 use crate::core::admission::Admission;
@@ -21,6 +22,7 @@ use crate::core::startup::preflight::description;
 use crate::engine::before::Depth;
 use crate::error::{CommandError, CommandResult};
 use crate::render::plan_view;
+use crate::source::is_url;
 use crate::store::Stored;
 
 /// Roll out a recommendation to the running pods of a workload as a canary
@@ -78,7 +80,7 @@ impl RolloutArgs {
     pub async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, bool)> {
         let (mut targets, mut is_partial) = (Vec::new(), clusters.is_partial);
         for session in &clusters.sessions {
-            match self.wanted.read(&session.here(), Some(session)).await {
+            match self.load(session).await {
                 Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
                 Err(error)
                     if clusters.sessions.len() > 1 && matches!(error.exit, Exit::RefusedBefore | Exit::Unexpected) =>
@@ -90,6 +92,24 @@ impl RolloutArgs {
             }
         }
         Ok((targets, is_partial))
+    }
+
+    /// Loads the recommendations for one cluster. A downloaded one may only use credentials that the user confirms.
+    pub async fn load(&self, session: &Session) -> CommandResult<Vec<Decided>> {
+        let specs = self.wanted.read(&session.here(), Some(session)).await?;
+        for spec in specs.iter().filter(|spec| spec.policy.queries_prometheus() || self.history.is_some()) {
+            let guard = self.guard(session, spec, &warn);
+            if guard.named.is_none() {
+                guard.authorize(&spec.policy.analysis.prometheus, &spec.origin)?;
+            }
+        }
+        Ok(specs)
+    }
+
+    pub fn guard<'a>(&self, session: &'a Session, spec: &'a Decided, warn: Warn<'a>) -> CredentialGuard<'a> {
+        // Any Prometheus flag replaces all Prometheus settings of the recommendation.
+        let is_named = !is_url(&spec.origin) || self.wanted.policy.analysis.prometheus.source().is_some();
+        CredentialGuard { session, named: is_named.then_some(&spec.policy.analysis.prometheus), yes: self.yes, warn }
     }
 
     pub fn target<'a>(&'a self, session: &'a Session, spec: Decided) -> Target<'a> {
@@ -137,13 +157,13 @@ pub async fn preflight(
     if !facts.has_work(spec) {
         return Ok(Preflight::Unchanged);
     }
+    let reference = spec.recommendation.workload.clone();
+    let metrics = args.guard(session, spec, warn).metrics(&facts.analysis(spec), &reference)?;
     if let Admission::Continue(run) = facts.admission(spec)
         && run.started.policy != facts.policy(spec).kept()
     {
         warn(&[format!("run {} keeps the settings it was started with", run.started.run)]);
     }
-    let reference = spec.recommendation.workload.clone();
-    let metrics = session.metrics(&facts.analysis(spec), &reference, warn)?;
     let (prompt, warnings) = (prompt(session, spec, &facts), facts.doubts(spec));
     let start = facts.start(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
     let task = Task {

@@ -8,7 +8,6 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::document::summary_out;
 use super::flags::{KubeFlags, OutputFlags, OutputFormat};
-use super::pipeline::Warn;
 use super::progress;
 use super::screen::Screen;
 use super::terminal::Terminal;
@@ -18,14 +17,12 @@ use crate::cluster::connect::{Connection, Invocation};
 use crate::cluster::environment::Environment;
 use crate::cluster::link::{Hook, Hooks, RequestTrace};
 use crate::cluster::version::{ServerVersion, server_version};
-use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::engine::before::Before;
 use crate::engine::{Appended, Holder, Journal, Traffic};
 use crate::error::{CommandError, CommandResult};
-use crate::metrics::Metrics;
 use crate::render::mode::{Mode, OutputFlag, Progress, Surroundings, resolve};
 use crate::render::{Reporter, Streams, live};
 use crate::source::Here;
@@ -42,7 +39,7 @@ pub struct Session {
     pub output: OutputFlags,
     /// The namespace was named with `-n`.
     is_namespace_given: bool,
-    is_read_only: bool,
+    pub is_read_only: bool,
     /// `--field-manager`.
     pub field_manager: String,
     /// What several runs in this cluster have on their way together.
@@ -171,17 +168,6 @@ impl Session {
         }
         let sentence = format!("the record of {} is being written all the time; try again", workload.reference);
         Err(CommandError::say(Exit::Unexpected, sentence))
-    }
-
-    /// The Prometheus client for the analysis of a run, if it needs one.
-    pub fn metrics(
-        &self,
-        analysis: &AnalysisPolicy,
-        workload: &WorkloadRef,
-        warn: Warn<'_>,
-    ) -> CommandResult<Option<Box<dyn Metrics>>> {
-        warn(analysis.prometheus.warning().as_slice());
-        self.before().metrics(analysis, &workload.namespace).map_err(|error| CommandError::refused(error.to_string()))
     }
 
     /// Refuses a server that has no in-place resize.

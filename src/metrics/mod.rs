@@ -6,6 +6,7 @@ mod http;
 mod parse;
 mod prometheus;
 mod proxy;
+pub mod trust;
 
 use std::fmt;
 

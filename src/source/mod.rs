@@ -24,7 +24,7 @@ use serde::Serialize;
 
 use self::complaint::{Complaint, Fault, Place, clean};
 pub use self::files::Notice;
-pub use self::url::UrlError;
+pub use self::url::{UrlError, is_url};
 use crate::core::advice::Advice;
 use crate::core::policy::PolicyPatch;
 use crate::core::recommendation::{Recommendation, RecommendationError};

@@ -7,6 +7,7 @@ use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::rollout::RolloutArgs;
 use crate::commands::session::Session;
 use crate::commands::{plan, progress};
+use crate::core::admission::Admission;
 use crate::core::before::Decided;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
@@ -83,6 +84,10 @@ async fn rollout_status(
     };
     let changes = plan_view::changes(spec.recommendation.containers(), &facts.plan);
     *member = Member::planned(&facts, spec, changes, member.context.take());
+    if !session.is_read_only && matches!(facts.admission(spec), Admission::Continue(_)) {
+        // Any prompt about recorded credentials must come before the live view.
+        args.guard(session, spec, &|_| {}).metrics(&facts.analysis(spec), &member.workload)?;
+    }
     match facts.objections(spec).into_iter().next() {
         Some(first) => Err(first.into()),
         None if facts.has_work(spec) => Ok(Status::Pending),

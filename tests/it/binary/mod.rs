@@ -4,6 +4,7 @@
 mod admission;
 mod argo;
 mod commits;
+mod credential_trust;
 mod deliveries;
 mod evictions;
 mod fleet;

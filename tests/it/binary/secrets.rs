@@ -179,7 +179,7 @@ async fn behind_a_login() -> MockServer {
 }
 
 /// Waits until Prometheus has several points of each pod.
-async fn scraped(prometheus: &str) {
+pub async fn scraped(prometheus: &str) {
     let (prometheus, end) = (by_url(prometheus, |_| {}), Instant::now() + Duration::from_mins(1));
     let query = "container_memory_working_set_bytes{namespace=\"shop\"}[1m]";
     loop {

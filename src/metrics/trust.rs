@@ -1,0 +1,195 @@
+//! Which local credentials this user has agreed to send to which Prometheus.
+//!
+//! A record or a downloaded recommendation can name any file and any server, so neither is enough to send the file. Each agreed
+//! pair is an empty file named after its digest, which needs no locking and reveals no address or path.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
+
+use reqwest::Url;
+use sha2::{Digest as _, Sha256};
+
+use crate::core::analysis::source::{PrometheusSource, Via};
+
+/// A local file or secret, and the server that it would be sent to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CredentialUse {
+    /// The file as it was named, or a description of the secret.
+    pub credential: String,
+    pub destination: String,
+    digest: String,
+}
+
+/// The uses of local credentials that `source` implies. `cluster` is the API server, which Service names are relative to.
+/// `typed` has the secrets that the user gave inline; other inline secrets did not come from this machine.
+pub fn credential_uses(
+    source: &PrometheusSource,
+    typed: Option<&PrometheusSource>,
+    cluster: &str,
+) -> Vec<CredentialUse> {
+    let Some(destination) = destination(source, cluster) else { return Vec::new() };
+    // Whatever else decides who can read the request.
+    let host = source.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("host")).collect::<Vec<_>>();
+    let route = format!("{destination:?} {} {:?} {host:?}", source.insecure_skip_tls_verify, source.ca_file);
+    let files = files(source).map(|(flag, file)| {
+        (file.clone(), format!("{} {}", flag.to_lowercase(), std::path::absolute(file).unwrap_or_default().display()))
+    });
+    let headers = typed.into_iter().flat_map(|typed| {
+        let redacted = typed.redacted().headers;
+        let secret = typed.headers.iter().filter(move |(name, value)| redacted.get(*name) != Some(value));
+        secret.map(|(name, _)| (format!("the header {name}"), name.to_lowercase()))
+    });
+    let uses = files.chain(headers).map(|(credential, key)| {
+        let digest = Sha256::digest(format!("{route} {key:?}"));
+        let digest = digest.iter().fold(String::new(), |mut hex, byte| {
+            let _ = write!(hex, "{byte:02x}");
+            hex
+        });
+        CredentialUse { credential, destination: destination.clone(), digest }
+    });
+    uses.collect()
+}
+
+/// The server as the transport resolves it. The display form is not enough: it reads `https://a/@b` as host `b`.
+fn destination(source: &PrometheusSource, cluster: &str) -> Option<String> {
+    match (&source.url, &source.service) {
+        (Some(url), _) => {
+            let url = Url::parse(url).ok()?;
+            Some(format!("{}{}", url.origin().ascii_serialization(), url.path().trim_end_matches('/')))
+        }
+        (None, Some(service)) => Some(format!("service {service}{} of {cluster}", source.path_prefix)),
+        (None, None) => None,
+    }
+}
+
+/// The credential files, each with the start of the flag that names it.
+fn files(source: &PrometheusSource) -> impl Iterator<Item = (String, &String)> {
+    let fixed = [
+        ("--prometheus-token-file=", &source.bearer_token_file),
+        ("--prometheus-password-file=", &source.basic_password_file),
+        ("--prometheus-client-certificate=", &source.client_certificate_file),
+        ("--prometheus-client-key=", &source.client_key_file),
+    ];
+    let fixed = fixed.into_iter().filter_map(|(flag, file)| Some((flag.to_owned(), file.as_ref()?)));
+    fixed.chain(source.header_files.iter().map(|(name, file)| (format!("--prometheus-header-file={name}="), file)))
+}
+
+/// The flags that name the same server and files, without secrets.
+pub fn flags(source: &PrometheusSource) -> Vec<String> {
+    let url = source.url.as_deref().and_then(|url| Url::parse(url).ok()).map(|mut url| {
+        // Otherwise redaction takes the real host for a user name.
+        url.set_path(&url.path().replace('@', "%40"));
+        String::from(url)
+    });
+    let source = PrometheusSource { url, ..source.clone() }.redacted();
+    let flag = |name: &str, value: &str| format!("--prometheus-{name}={value}");
+    let mut flags = Vec::new();
+    if let Some(url) = &source.url {
+        flags.push(flag("url", url));
+    } else if let Some(service) = &source.service {
+        flags.push(flag("service", &service.to_string()));
+        flags.extend((source.via == Via::PortForward).then(|| flag("via", "port-forward")));
+        flags.extend((!source.path_prefix.is_empty()).then(|| flag("path", &source.path_prefix)));
+    }
+    flags.extend(source.basic_user.iter().map(|user| flag("user", user)));
+    flags.extend(files(&source).map(|(flag, file)| flag + file));
+    flags.extend(source.ca_file.iter().map(|file| flag("ca-file", file)));
+    flags.extend(source.insecure_skip_tls_verify.then(|| "--prometheus-insecure-skip-tls-verify".to_owned()));
+    flags.extend(source.headers.iter().map(|(name, value)| flag("header", &format!("{name}={value}"))));
+    flags.extend(source.labels.iter().map(|(name, value)| flag("label", &format!("{name}={value}"))));
+    let names = &source.label_names;
+    if !names.is_default() {
+        let value = format!("namespace={},pod={},container={}", names.namespace, names.pod, names.container);
+        flags.push(flag("label-names", &value));
+    }
+    flags
+}
+
+/// The agreed uses, on disk and for the life of this process.
+pub struct TrustStore {
+    directory: Option<PathBuf>,
+    in_memory: Mutex<BTreeSet<String>>,
+}
+
+impl TrustStore {
+    pub fn new(home: Option<PathBuf>) -> Self {
+        Self { directory: home.map(|home| home.join(".kube/kapr/trusted")), in_memory: Mutex::default() }
+    }
+
+    fn in_memory(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.in_memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn contains(&self, usage: &CredentialUse) -> bool {
+        self.in_memory().contains(&usage.digest)
+            || self.directory.as_ref().is_some_and(|directory| directory.join(&usage.digest).exists())
+    }
+
+    /// After an error, the use is still agreed for this process.
+    pub fn insert(&self, usage: &CredentialUse) -> io::Result<()> {
+        if self.contains(usage) {
+            return Ok(());
+        }
+        self.in_memory().insert(usage.digest.clone());
+        let directory = self.directory.as_ref().ok_or_else(|| io::Error::other("no home directory"))?;
+        fs::create_dir_all(directory)?;
+        fs::write(directory.join(&usage.digest), "")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    fn source(yaml: &str) -> PrometheusSource {
+        serde_saphyr::from_str(yaml).unwrap()
+    }
+
+    #[rstest]
+    #[case::same("{url: 'https://good.example/p', bearerTokenFile: /t}", true)]
+    #[case::trailing_slash_and_query("{url: 'https://good.example:443/p/?dedup=true', bearerTokenFile: /t}", true)]
+    #[case::other_host("{url: 'https://other.example/p', bearerTokenFile: /t}", false)]
+    #[case::host_hidden_as_user("{url: 'https://other.example/@good.example/p', bearerTokenFile: /t}", false)]
+    #[case::plain_http("{url: 'http://good.example/p', bearerTokenFile: /t}", false)]
+    #[case::other_path("{url: 'https://good.example/q', bearerTokenFile: /t}", false)]
+    #[case::other_file("{url: 'https://good.example/p', bearerTokenFile: /u}", false)]
+    #[case::other_role("{url: 'https://good.example/p', headerFiles: {Referer: /t}}", false)]
+    #[case::unverified("{url: 'https://good.example/p', bearerTokenFile: /t, insecureSkipTlsVerify: true}", false)]
+    #[case::virtual_host("{url: 'https://good.example/p', bearerTokenFile: /t, headers: {Host: other}}", false)]
+    #[case::service("{service: 'a/b:80', bearerTokenFile: /t}", false)]
+    fn trust_covers_one_file_and_one_destination(#[case] recorded: &str, #[case] is_trusted: bool) {
+        let home = tempfile::tempdir().unwrap();
+        let open = || TrustStore::new(Some(home.path().to_owned()));
+        let named = source("{url: 'https://good.example/p', bearerTokenFile: /t}");
+        open().insert(&credential_uses(&named, None, "c")[0]).unwrap();
+
+        assert_eq!(open().contains(&credential_uses(&source(recorded), None, "c")[0]), is_trusted);
+    }
+
+    #[test]
+    fn a_service_of_another_cluster_is_another_destination() {
+        let service = source("{service: 'a/b:80', bearerTokenFile: /t}");
+        assert_ne!(credential_uses(&service, None, "one")[0].digest, credential_uses(&service, None, "two")[0].digest);
+    }
+
+    #[test]
+    fn only_secret_headers_that_the_user_typed_are_credentials() {
+        let used = source("{url: 'https://good.example', headers: {X-Api-Key: secret, X-Scope-OrgID: a}}");
+        assert_eq!(credential_uses(&used, None, "c"), []);
+        let uses = credential_uses(&used, Some(&used), "c");
+        assert_eq!(uses.iter().map(|one| one.credential.as_str()).collect::<Vec<_>>(), ["the header X-Api-Key"]);
+    }
+
+    #[test]
+    fn the_suggested_flags_name_the_real_host_and_no_secret() {
+        let used = source("{url: 'https://ann:secret@other.example/@good.example?token=secret', bearerTokenFile: /t}");
+        let flags = flags(&used).join(" ");
+        assert!(flags.contains("@other.example/%40good.example?token=REDACTED --prometheus-token-file=/t"), "{flags}");
+        assert!(!flags.contains("secret"), "{flags}");
+    }
+}
