@@ -1,9 +1,9 @@
-//! The rights that each way to evict needs.
+//! The RBAC permissions for each eviction mode.
 
 use super::rights::{Purpose, Right, rights_for};
 use crate::core::eviction::event::Mode;
 
-/// The rights without which this way is closed. Who drives has to be able to ask as well.
+/// The permissions that `mode` requires. Drive mode includes those of request mode.
 pub fn rights_to(mode: Mode) -> Vec<Right> {
     let asks = |right: &Right| {
         let reads = ["get", "list", "watch"].contains(&right.verb);
@@ -14,7 +14,7 @@ pub fn rights_to(mode: Mode) -> Vec<Right> {
     let sees = |right: &Right| right.resource == "pods" && right.subresource.is_empty();
     let needed = |right: &Right| match mode {
         Mode::Request => sees(right) || asks(right),
-        // The others only tell more.
+        // The remaining permissions only add detail to the output.
         Mode::Drive => sees(right) || deletes(right) || right.group == "lifecycle.k8s.io",
         Mode::Api => sees(right) || deletes(right),
     };

@@ -1,4 +1,4 @@
-//! What an eviction looks at of a pod.
+//! A partial Pod type with the fields that eviction reads.
 
 use k8s_openapi::api::core::v1::{self as kubernetes, EvictionResponder};
 use kube::api::ApiResource;

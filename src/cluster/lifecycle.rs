@@ -1,5 +1,4 @@
-//! The port to `lifecycle.k8s.io` and to the eviction subresource: everything that `core::eviction` may want to see or
-//! write. May not: decide whose turn it is.
+//! The interface to `lifecycle.k8s.io` and the eviction subresource. Decisions belong in `core::eviction`.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -14,15 +13,15 @@ use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPo
 use crate::core::eviction::write::{Report, Write};
 use crate::core::workload::WorkloadRef;
 
-/// What the engine needs for evictions. A refusal is an answer; no write is repeated here.
+/// The API calls that eviction needs. A rejected write is returned as a value and never retried here.
 pub trait Lifecycle {
-    /// Whether the cluster has the API at all.
+    /// Whether the cluster serves the lifecycle API.
     fn is_served(&self) -> impl Future<Output = Result<bool, ClusterError>> + Send;
 
-    /// Carries out one write under the field manager of its role. `Write::Evict` is [`Self::evict`].
+    /// Performs one write with its role's field manager. `Write::Evict` calls [`Self::evict`].
     fn write(&self, namespace: &str, write: &Write) -> impl Future<Output = Written> + Send;
 
-    /// A responder's own entry under its own field manager, without taking over anybody's fields.
+    /// Applies a responder's status entry with its own field manager.
     fn report(
         &self,
         namespace: &str,
@@ -31,30 +30,30 @@ pub trait Lifecycle {
         field_manager: &str,
     ) -> impl Future<Output = Written> + Send;
 
-    /// Asks for the deletion of exactly this pod, as far as its budgets allow.
+    /// Calls the eviction subresource with a UID precondition.
     fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> impl Future<Output = EvictAnswer> + Send;
 
-    /// The pods that these choose, once.
+    /// Lists the selected pods.
     fn targets(
         &self,
         namespace: &str,
         selection: &Selection,
     ) -> impl Future<Output = Result<Vec<TargetPod>, ClusterError>> + Send;
 
-    /// The same from now on, beginning with a complete list. Never ends by itself.
+    /// Watches the selected pods, starting with a full list. The stream never ends.
     fn watch_targets(&self, namespace: &str, selection: &Selection) -> BoxStream<'static, Change<TargetPod>>;
 
     fn watch_requests(&self, namespace: &str) -> BoxStream<'static, Change<RequestView>>;
 
     fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, Change<EvictionView>>;
 
-    /// The `EvictionRequest`s of the namespace, once.
+    /// Lists the namespace's `EvictionRequest`s.
     fn requests(&self, namespace: &str) -> impl Future<Output = Result<Vec<RequestView>, ClusterError>> + Send;
 
-    /// How many pods a workload wants to have; `None` when it is gone.
+    /// A workload's desired replicas; `None` if it does not exist.
     fn wanted(&self, workload: &WorkloadRef) -> impl Future<Output = Result<Option<usize>, ClusterError>> + Send;
 
-    /// The budgets that cover a pod with these labels.
+    /// The PDBs that select a pod with these labels.
     fn budgets(
         &self,
         namespace: &str,
@@ -62,54 +61,54 @@ pub trait Lifecycle {
     ) -> impl Future<Output = Result<Vec<BudgetView>, ClusterError>> + Send;
 }
 
-/// Which pods of a namespace.
+/// A pod filter within a namespace.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Selection {
     /// A label selector; empty for all.
     pub labels: String,
-    /// The one pod of this name.
+    /// Restricts the selection to this pod name.
     pub name: Option<String>,
 }
 
-/// What a watch has to tell.
+/// A watch event.
 #[derive(Clone, Debug)]
 pub enum Change<T> {
-    /// A complete list: what is not in it is gone.
+    /// A full list that replaces the previous state.
     Listed(Vec<T>),
     Seen(T),
-    /// The UID of an object that is gone.
+    /// The UID of a deleted object.
     Deleted(Box<str>),
-    /// The API server does not answer, or does not let us in; the watch goes on trying.
+    /// The API server is unreachable or rejects the watch, which keeps retrying.
     Blind {
         reason: String,
         is_forbidden: bool,
     },
 }
 
-/// The answer to a write.
+/// The response to a write.
 #[derive(Debug)]
 pub enum Written {
     Request(RequestView),
     Eviction(EvictionView),
-    /// The object was deleted, or had been.
+    /// The object was deleted or not found.
     Gone,
-    /// Somebody has written since the version that the write builds on, or the object is there already.
+    /// A resourceVersion conflict, or the object already exists.
     Stale {
         message: String,
     },
-    /// Fields of the write belong to another field manager.
+    /// A field manager conflict.
     Taken {
         message: String,
     },
-    /// It will be refused again: a right, admission, or a rule of the API server.
+    /// A permanent rejection by RBAC, admission or validation.
     Refused {
         message: String,
         meaning: Meaning,
     },
-    /// Nobody knows whether it happened, or the API server is busy.
+    /// The outcome is unknown, or the API server is busy.
     Lost {
         message: String,
     },
-    /// The answer to `Write::Evict`.
+    /// The response to `Write::Evict`.
     Evicted(EvictAnswer),
 }

@@ -1,4 +1,4 @@
-//! The lifecycle port over kube: reads with the client's own retry, writes once.
+//! [`Lifecycle`] implemented with kube. The client retries reads; writes are sent once.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -28,13 +28,13 @@ use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPo
 use crate::core::eviction::write::{Handle, Report, Write};
 use crate::core::workload::WorkloadRef;
 
-/// The port's adapter.
+/// The kube-backed [`Lifecycle`] client.
 #[derive(Clone)]
 pub struct KubeLifecycle {
     read: Client,
     write: Client,
     watch: Client,
-    /// For what we write as requester.
+    /// The field manager for requester writes.
     field_manager: String,
 }
 
@@ -61,7 +61,7 @@ impl Lifecycle for KubeLifecycle {
     async fn is_served(&self) -> Result<bool, ClusterError> {
         match self.read.list_api_group_resources("lifecycle.k8s.io/v1alpha1").await {
             Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == "evictions")),
-            // Plain text, without a reason: the whole group is not there.
+            // A missing API group returns a plain-text 404 without a reason.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
             Err(error) => Err(ClusterError::of("cannot ask for the lifecycle API", &error)),
         }
@@ -84,9 +84,9 @@ impl Lifecycle for KubeLifecycle {
                 let preconditions = Preconditions { uid: Some(request.uid.to_string()), resource_version: None };
                 let params = DeleteParams::background().preconditions(preconditions);
                 match self.wishes(namespace).delete(&request.name, &params).await {
-                    // With a finalizer of somebody else it stays for a while; it counts as withdrawn.
+                    // A finalizer may delay the deletion, but the request already counts as withdrawn.
                     Ok(_) => Written::Gone,
-                    // Conflict: another one has the name now.
+                    // A conflict means that another request has the name now.
                     Err(error) => match refusal(&error) {
                         Written::Stale { .. } => Written::Gone,
                         refused => refused,
@@ -123,7 +123,8 @@ impl Lifecycle for KubeLifecycle {
     }
 
     async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictAnswer {
-        // kube's own call writes `delete_options`, which the API server drops: with the precondition goes the dry run.
+        // kube's `evict` serializes `delete_options`, which the API server ignores, losing the precondition and dry
+        // run.
         let mut options = json!({"preconditions": {"uid": &*target.uid.0}});
         let mut path = format!("/api/v1/namespaces/{namespace}/pods/{}/eviction", target.name);
         if mode == WriteMode::DryRun {
@@ -191,7 +192,7 @@ fn apply(manager: &str, takes_over: bool) -> PatchParams {
     PatchParams { force: takes_over, ..PatchParams::apply(manager) }
 }
 
-/// Everything of a kind, page by page.
+/// Lists all objects of a kind, with pagination.
 pub(super) async fn list<K, V>(
     api: &Api<K>,
     mut params: ListParams,
@@ -240,7 +241,7 @@ where
     stream.filter_map(|change| async move { change }).boxed()
 }
 
-/// Between the tries of a watch: short at first, because an API server that restarts is back in seconds.
+/// Watch backoff. It starts short because an API server restarts within seconds.
 #[derive(Default)]
 struct Pauses(u32);
 
@@ -308,7 +309,7 @@ fn refusal(error: &kube::Error) -> Written {
     }
 }
 
-/// The answer to a creation: what cannot be found then is the API or the namespace.
+/// Maps the response to a create, where 404 means that the API or the namespace is missing.
 fn made(written: Written) -> Written {
     match written {
         Written::Gone => {
@@ -318,15 +319,15 @@ fn made(written: Written) -> Written {
     }
 }
 
-/// What the eviction subresource means by a refusal.
+/// Classifies an error from the eviction subresource.
 fn evict_refusal(status: &Status) -> EvictAnswer {
     let retry_after = status.details.as_ref().map(|details| details.retry_after_seconds).filter(|seconds| *seconds > 0);
     let retry_after = retry_after.map(|seconds| std::time::Duration::from_secs(seconds.into()));
     let message = explain::one_line(&status.message);
     match Meaning::of(status) {
-        // Conflict: another pod has the name now. A namespace that ends takes its pods along.
+        // A conflict means that another pod has the name now. A terminating namespace deletes its pods.
         Meaning::Gone | Meaning::Conflict | Meaning::NamespaceEnds => EvictAnswer::Gone,
-        // A webhook that moves something away first asks with a 429 to come again.
+        // A webhook that first migrates the workload returns 429 to request a retry.
         Meaning::Denied if status.code != 429 => EvictAnswer::Denied { message },
         _ => EvictAnswer::Refused { message, retry_after },
     }

@@ -1,4 +1,4 @@
-//! From the objects of the API to what the core may know of them, and from the core's writes to the JSON of a patch.
+//! Conversion of lifecycle API objects to core views, and of core writes to JSON patches.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ fn created(meta: &ObjectMeta) -> Timestamp {
     meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0)
 }
 
-/// A pod; `None` for one without a name or UID, which no API server sends.
+/// `None` if the pod has no name or UID, which never happens with a real API server.
 pub(super) fn target_pod(pod: &Pod) -> Option<TargetPod> {
     let (meta, spec, status) = (&pod.metadata, &pod.spec, pod.status.as_ref());
     let phase = match status.and_then(|status| status.phase.as_deref()) {
@@ -75,7 +75,7 @@ pub(super) fn target_pod(pod: &Pod) -> Option<TargetPod> {
 
 fn keeper(pod: &ObjectMeta, owner: &OwnerReference) -> Option<Keeper> {
     let namespace = pod.namespace.as_deref().unwrap_or_default().into();
-    // Others have kinds of these names, too.
+    // Other API groups use the same kind names.
     let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::API_VERSION);
     let hash = pod.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
@@ -89,7 +89,7 @@ fn keeper(pod: &ObjectMeta, owner: &OwnerReference) -> Option<Keeper> {
     }
 }
 
-/// When the last container ended, sidecars included; `None` unless all of them say so.
+/// When the last container or sidecar terminated; `None` unless all of them report it.
 fn containers_ended(pod: &Pod) -> Option<Timestamp> {
     let (spec, status) = (&pod.spec, pod.status.as_ref()?);
     let sidecars = spec.init_containers.iter().flatten().filter(|container| container.is_sidecar());
@@ -118,7 +118,7 @@ fn intent(text: &str) -> Intent {
     if text == "Eviction" { Intent::Eviction } else { Intent::Withdrawn }
 }
 
-/// `None` for a target that is no pod.
+/// `None` if the target is not a pod.
 pub(super) fn request_view(request: &EvictionRequest) -> Option<RequestView> {
     let (meta, spec, status) = (&request.metadata, &request.spec, request.status.as_ref());
     let pod = spec.target.pod.as_ref()?;
@@ -137,7 +137,7 @@ pub(super) fn request_view(request: &EvictionRequest) -> Option<RequestView> {
     })
 }
 
-/// `None` for a target that is no pod.
+/// `None` if the target is not a pod.
 pub(super) fn eviction_view(eviction: &Eviction) -> Option<EvictionView> {
     let (meta, status) = (&eviction.metadata, eviction.status.as_ref());
     let pod = eviction.spec.target.pod.as_ref()?;
@@ -191,7 +191,7 @@ fn responders(eviction: &Eviction) -> Vec<ResponderView> {
     status.target_responders.iter().flatten().map(one).collect()
 }
 
-/// Who wrote the turns or the evictor's words.
+/// The field managers that own the responder states or the evictor's message.
 fn drivers(eviction: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver> {
     let evictor = format!("k:{{\"name\":\"{EVICTOR}\"}}");
     let drives = |entry: &ManagedFieldsEntry| {
@@ -208,7 +208,7 @@ fn drivers(eviction: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver> {
     fields.iter().filter(|entry| drives(entry)).map(driver).collect()
 }
 
-/// Whole seconds, as the server stores them: a fraction would make the same time another one.
+/// Truncates to seconds as the server does, so that a stored time compares equal.
 fn time(at: Timestamp) -> Value {
     json!(at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
 }
@@ -224,7 +224,7 @@ fn target_json(target: &Target) -> Value {
     json!({"target": {"pod": {"name": &*target.name, "uid": &*target.uid.0}}})
 }
 
-/// Name, UID and version of an object that is there.
+/// Metadata with the UID and resourceVersion preconditions.
 pub(super) fn guard(handle: &Handle) -> Value {
     let mut guard = json!({"name": &*handle.name, "uid": &*handle.uid});
     if let Some(version) = &handle.version {
@@ -244,7 +244,7 @@ pub(super) fn intent_json(request: &Handle, intent: Intent) -> Value {
     json!({"metadata": guard(request), "spec": {"intent": intent_word(intent)}})
 }
 
-/// Labels, owners and target; `guard` once the object is there.
+/// Labels, owners and target. Pass `guard` for an existing object.
 pub(super) fn frame_json(frame: &Frame, guard: Option<Value>) -> Value {
     let mut metadata = guard.unwrap_or_else(|| json!({"name": &*frame.name}));
     let owner = |owner: &Owner| json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "name": &*owner.name, "uid": &*owner.uid});
@@ -302,10 +302,10 @@ pub(super) fn answer_json(request: &Handle, observed_generation: i64, conditions
     json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": guard(request), "status": status})
 }
 
-/// The longest message that the API server takes.
+/// Maximum length of a responder message.
 const LONGEST_MESSAGE: usize = 4000;
 
-/// A responder's own entry and nothing else.
+/// An apply patch with only the responder's own status entry.
 pub(super) fn report_json(eviction: &Handle, report: &Report) -> Value {
     let mut entry = Map::from_iter([("name".to_owned(), json!(&*report.name))]);
     let times = [

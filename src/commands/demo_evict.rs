@@ -1,4 +1,4 @@
-//! `demo --scenario evict`: three pods leave, one at a time, after two responders of their own have had their turns.
+//! `demo --scenario evict`: evicts three pods, one at a time, each with two responders.
 
 use std::time::Duration;
 
@@ -45,20 +45,20 @@ spec:
         resources: {requests: {cpu: 100m, memory: 128Mi}}
 ";
 
-/// What the two responders say while they work.
+/// Output of the two fake responders.
 const BACKUP: &[&str] = &["copying 0 of 2 shards", "copying 1 of 2 shards", "2 of 2 shards copied"];
 const TRAFFIC: &[&str] = &["draining connections", "no connection left"];
 
-/// Between two lines: long enough to be read.
+/// Delay between lines, long enough to read them.
 const BREATH: Duration = Duration::from_millis(700);
 
-/// Work that only talks.
+/// A hook that only prints lines.
 struct Pretended(&'static [&'static str]);
 
 impl Hook for Pretended {
-    async fn run(&self, _: &Job, said: mpsc::UnboundedSender<Line>, _stop: oneshot::Receiver<()>) -> Ended {
+    async fn run(&self, _: &Job, output: mpsc::UnboundedSender<Line>, _stop: oneshot::Receiver<()>) -> Ended {
         for line in self.0 {
-            let _ = said.send(Line { text: (*line).to_owned(), aside: false });
+            let _ = output.send(Line { text: (*line).to_owned(), aside: false });
             tokio::time::sleep(BREATH).await;
         }
         Ended { how: Ending::Done, message: String::new() }
@@ -94,12 +94,12 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
         respond(&session, "backup.acme.io/web", Pretended(BACKUP), closing.clone()),
         respond(&session, "traffic.acme.io/web", Pretended(TRAFFIC), closing.clone()),
     );
-    let epilogue = "Each pod left after both responders had said that they are done, and the next one was not asked \
+    let epilogue = "Each pod left after both responders had output that they are done, and the next one was not asked \
                     before its successor was ready.";
     ended("eviction", epilogue, exit?, Exit::Done)
 }
 
-/// Answers for a responder, silently: the view of the eviction shows what it says.
+/// Runs a responder without output; the eviction view shows its status.
 async fn respond(session: &Session, name: &str, hook: Pretended, closing: watch::Receiver<Closing>) {
     let responder = Responder {
         name,

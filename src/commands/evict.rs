@@ -1,4 +1,4 @@
-//! `kubectl kapr evict`: make pods leave, their responders first, their budgets kept.
+//! `kubectl kapr evict`: graceful pod eviction that respects responders and PDBs.
 
 use std::time::Duration;
 
@@ -32,30 +32,30 @@ use crate::engine::evict::{Intention, Operator};
 use crate::error::{CommandError, CommandResult};
 use crate::render::evict::reporter;
 
-/// Evict pods gracefully: their responders go first, and their budgets are kept
+/// Evict pods gracefully, respecting responders and disruption budgets
 ///
-/// Asks for the eviction of each pod through lifecycle.k8s.io, follows who works on it, and waits until the pod is gone.
-/// On a cluster that has the API but no controllers for it, this process does their work; on one without the API, pods are
-/// evicted through their eviction subresource. Ctrl-C withdraws what has not happened yet.
+/// Requests each pod's eviction through lifecycle.k8s.io, shows responder progress, and waits until the pod is gone. If
+/// the cluster has the API but no controllers for it, kapr acts as the controllers. Without the API, kapr uses the
+/// eviction subresource. Ctrl-C withdraws pending evictions.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::examples::EVICT)]
 pub struct EvictArgs {
-    /// The pods, or a workload with all of them
+    /// Pods to evict, or a workload to evict all of its pods
     ///
-    /// As pod/NAME… or pod NAME…, or as TYPE/NAME.
+    /// Accepts pod/NAME…, pod NAME… or TYPE/NAME.
     #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::candidates::pods))]
     pub what: Vec<String>,
-    /// The pods that this label selector picks
+    /// Label selector of the pods to evict
     #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "what", value_parser = evict_choice::selector)]
     pub selector: Option<String>,
-    /// Only pods without the values of the last run
+    /// Only pods not at the last run's values
     ///
-    /// Of a workload, the pods that are not at the recommendation of its run, or of the last one that succeeded.
+    /// Evicts the workload's pods that differ from the recommendation of the active run, or of the last successful one.
     #[arg(long, requires = "what")]
     pub off_target: bool,
-    /// Who moves them on: request, drive or api
+    /// Eviction mode: request, drive or api
     ///
-    /// The cluster's controllers (request), this process (drive), or nobody, without responders (api).
+    /// request relies on the cluster's controllers, drive acts as the controllers, and api skips responders.
     #[arg(
         long,
         value_name = "MODE",
@@ -65,20 +65,20 @@ pub struct EvictArgs {
         hide_possible_values = true
     )]
     pub mode: ModeFlag,
-    /// Pods that may be away at the same time
+    /// Maximum number of unavailable pods
     ///
-    /// Those included that have no ready successor yet.
+    /// Includes evicted pods whose replacement is not ready yet.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
-    /// Withdraw what has not happened after this long
+    /// Withdraw pending evictions after this long
     #[arg(long, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
     pub timeout: Option<Duration>,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(short, long)]
     pub yes: bool,
-    /// Only show what would be done: client or server
+    /// Preview without evicting: client or server
     ///
-    /// Who would be asked, and what stands in the way; with server, the API server is asked, too. Nothing is deleted.
+    /// Shows each pod's responders and disruption budgets. server also sends a dry-run eviction to the API server.
     #[arg(
         long,
         value_name = "MODE",
@@ -92,7 +92,7 @@ pub struct EvictArgs {
 
 #[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ModeFlag {
-    /// What the cluster has
+    /// Detect from the cluster
     #[default]
     Auto,
     Request,
@@ -115,7 +115,7 @@ pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
         if way.mode != Mode::Api {
             evict_leftovers::tidy(session, &lifecycle, &[]).await;
         }
-        // A program waits for the last event.
+        // JSON consumers expect a result event.
         if session.output.output.name() == "json" {
             return conduct(args, session, &lifecycle, way, chosen).await;
         }
@@ -135,7 +135,7 @@ pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     conduct(args, session, &lifecycle, way, chosen).await
 }
 
-/// Who moves the evictions on, and whether we could if nobody does.
+/// The initial mode, and whether drive mode is available as a fallback.
 struct Way {
     mode: Mode,
     fallback: Result<(), String>,
@@ -196,7 +196,7 @@ async fn conduct(
     let (send, stops) = mpsc::unbounded_channel();
     let operator = session.holder.operator.clone();
     let requests = chosen.targets.iter().map(|target| Case::new(target.clone(), &operator).request);
-    let last_words = match way.mode {
+    let abort_message = match way.mode {
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {
             let command = withdrawal(&session.connection, &requests.collect::<Vec<_>>());
@@ -206,7 +206,7 @@ async fn conduct(
     let message = "withdrawing: responders are told that the pods stay; a second signal stops at once".to_owned();
     let notice = Event::Notice { level: Level::Info, message };
     let stop = move |signal| drop(send.send(Stop::Interrupted { signal }));
-    let signals = tokio::spawn(signals::forward(screen.clone(), notice, stop, last_words));
+    let signals = tokio::spawn(signals::forward(screen.clone(), notice, stop, abort_message));
     let clock = ServerClock(session.connection.clone());
     let by = Operator {
         lifecycle,
@@ -230,14 +230,14 @@ async fn conduct(
     Ok(exit_of(result.exit_code))
 }
 
-/// What withdraws the requests of a process that is gone, wherever it is typed.
+/// A self-contained kubectl command that withdraws these requests.
 fn withdrawal(connection: &Connection, requests: &[Box<str>]) -> String {
     let context = connection.context.as_ref().map_or(String::new(), |name| format!(" --context {}", in_shell(name)));
     let namespace = &connection.namespace;
     format!("kubectl delete{context} -n {namespace} --ignore-not-found evictionrequests {}", requests.join(" "))
 }
 
-/// A context may have any name.
+/// Quotes a word for the shell if needed.
 pub(super) fn in_shell(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/@=+".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {

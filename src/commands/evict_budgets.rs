@@ -1,4 +1,4 @@
-//! The budgets that let none of the chosen pods leave, told before anybody is asked to work for nothing.
+//! Warnings about PDBs that block the selected pods, shown before any responder starts.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::core::eviction::event::{BudgetView, Mode};
 use crate::core::eviction::objects::TargetPod;
 use crate::render::text;
 
-/// Sentences about the pods that could not leave now. Who may not read budgets hears of them from the first eviction.
+/// Warnings for the pods that are blocked now. Empty if PDBs cannot be listed; the eviction itself then reports them.
 pub(super) async fn warnings(session: &Session, pods: &[TargetPod], mode: Mode) -> Vec<String> {
     let budgets = Budgets::list(&session.connection.read, &session.connection.namespace).await.ok();
     let Some(budgets) = budgets.filter(Budgets::may_block) else { return Vec::new() };
@@ -24,11 +24,11 @@ fn sentences<'a>(pods: impl Iterator<Item = (&'a TargetPod, Vec<BudgetView>)>, m
             blocked.entry(reason).or_default().push(pod);
         }
     }
-    let sentence = |((reason, way_out), pods): ((String, &str), Vec<&TargetPod>)| {
+    let sentence = |((reason, remedy), pods): ((String, &str), Vec<&TargetPod>)| {
         let names = names(&pods);
         let has_responders = mode != Mode::Api && pods.iter().any(|pod| !pod.responders.is_empty());
-        let in_vain = if has_responders { " Their responders would be asked to work before that." } else { "" };
-        format!("{reason}: {names}.{way_out}{in_vain}")
+        let responder_note = if has_responders { " Their responders would be asked to work before that." } else { "" };
+        format!("{reason}: {names}.{remedy}{responder_note}")
     };
     blocked.into_iter().map(sentence).collect()
 }
@@ -44,7 +44,7 @@ fn unhealthy_reason(pod: &TargetPod, budgets: &[BudgetView]) -> Option<(String, 
     })
 }
 
-/// Why a ready pod under these budgets cannot be evicted now, and what would change that where time alone does not.
+/// Why these PDBs block a ready pod, and the remedy if waiting will not help.
 fn reason(budgets: &[BudgetView]) -> Option<(String, &'static str)> {
     let one = match budgets {
         [] => return None,
@@ -59,8 +59,8 @@ fn reason(budgets: &[BudgetView]) -> Option<(String, &'static str)> {
     match one {
         _ if one.allowed > 0 => None,
         _ if !trouble.is_empty() => {
-            let way_out = if trouble.ends_with(UNSCALED) { " With a number as minAvailable it could." } else { "" };
-            Some((format!("PodDisruptionBudget {name} lets no pod leave ({trouble})"), way_out))
+            let remedy = if trouble.ends_with(UNSCALED) { " With a number as minAvailable it could." } else { "" };
+            Some((format!("PodDisruptionBudget {name} lets no pod leave ({trouble})"), remedy))
         }
         _ if one.is_hopeless() && one.counts_pods => {
             Some((format!("{never} (it needs {needed} healthy of {expected})"), " With one replica more it could."))
@@ -75,5 +75,5 @@ fn reason(budgets: &[BudgetView]) -> Option<(String, &'static str)> {
     }
 }
 
-/// How many pods there should be is asked of their owner, unless the budget says a number itself.
+/// The disruption controller needs the owner's scale unless `minAvailable` is an integer.
 const UNSCALED: &str = "does not implement the scale subresource";

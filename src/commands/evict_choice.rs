@@ -1,4 +1,4 @@
-//! From the arguments of `evict` to pods.
+//! Resolution of the `evict` arguments to pods.
 
 use std::collections::BTreeSet;
 
@@ -19,14 +19,14 @@ use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult};
 use crate::store::{Store as _, Subject};
 
-/// The pods, and what they belong to.
+/// The selected pods.
 pub(super) struct Chosen {
     pub targets: Vec<Target>,
-    /// Those of them that are there.
+    /// The targets that still exist.
     pub pods: Vec<TargetPod>,
-    /// For people: `deployment/web`, `the selector app=web`.
+    /// The selection, for display: `deployment/web`, `the selector app=web`.
     pub of: String,
-    /// What becomes of the values that a run gave to these pods: sentences.
+    /// Warnings about the effects of evicting these pods.
     pub warnings: Vec<String>,
 }
 
@@ -37,7 +37,7 @@ impl Chosen {
     }
 }
 
-/// A selector that picks something: an empty one, as an unset variable of a script gives it, would pick every pod.
+/// Rejects an empty selector, such as an unset shell variable, which would match every pod.
 pub(super) fn selector(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() {
         Err("an empty selector would pick every pod of the namespace")
@@ -79,7 +79,7 @@ pub(super) async fn choose(
     }
 }
 
-/// The names behind `pod/NAME…` and `pod NAME…`; `None` when it is a workload that is named.
+/// Parses `pod/NAME…` and `pod NAME…`. Returns `None` if the arguments name a workload.
 fn names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
     let is_pod = |kind: &str| ["pod", "pods", "po"].contains(&kind.to_ascii_lowercase().as_str());
     let Some(first) = words.first() else {
@@ -148,14 +148,14 @@ async fn of_workload(
     })?;
     let views = session.cluster.pods(&workload).await?.pods;
     targets = choice::off_target(targets, &views, &run.target);
-    if let Some(born) = successors::born_without(&workload, &record, &run.target).filter(|_| !targets.is_empty()) {
-        let sentence = format!("the template of {reference} has {born}: the successors would be off target again");
+    if let Some(values) = successors::born_without(&workload, &record, &run.target).filter(|_| !targets.is_empty()) {
+        let sentence = format!("the template of {reference} has {values}: the successors would be off target again");
         let next = if record.active().is_some() { "status" } else { "export" };
         return Err(CommandError::refused(sentence)
             .hint("put the values of the recommendation into the template; that replaces the pods, too")
             .hint(command(next, reference)));
     }
-    // What an admission policy gives to new pods does not depend on their template.
+    // Values that an admission policy sets on new pods do not depend on the template.
     let is_given = record.given_to_new_pods().is_some_and(|given| carries(given, &run.target));
     if !targets.is_empty()
         && !is_given
@@ -167,7 +167,7 @@ async fn of_workload(
     Ok(Chosen::new(targets, pods, of, Vec::new()))
 }
 
-/// The same for pods whose workload nobody named.
+/// [`warnings`] for the workloads that own the selected pods.
 async fn warnings_about(session: &Session, pods: &[TargetPod], chosen: &[Target]) -> Vec<String> {
     let uids = chosen.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     let workload = |pod: &'_ TargetPod| match &pod.keeper {
@@ -184,7 +184,7 @@ async fn warnings_about(session: &Session, pods: &[TargetPod], chosen: &[Target]
     out
 }
 
-/// Who may not read the record is told nothing of it: an eviction does not need it.
+/// Warnings about resized values that replacement pods will lack. Best effort: eviction does not require the record.
 async fn warnings(session: &Session, workload: &WorkloadView, chosen: &[Target]) -> Vec<String> {
     let subject = Subject::of(workload);
     let (stored, lease, pods) =

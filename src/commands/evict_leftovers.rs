@@ -1,4 +1,4 @@
-//! `EvictionRequest`s of processes that died: whoever evicts next removes those whose pod is gone.
+//! Cleanup of `EvictionRequest`s left by crashed processes.
 
 use super::session::Session;
 use crate::cluster::KubeLifecycle;
@@ -7,8 +7,8 @@ use crate::core::eviction::choice::left_behind;
 use crate::core::eviction::objects::{RequestView, Target};
 use crate::core::eviction::write::{Handle, Write};
 
-/// Removes what earlier processes of this operator left of pods that are gone. The pods of `targets` are seen off by the
-/// eviction itself. That something could not be removed stops nobody: the next one tries again.
+/// Deletes this operator's orphaned requests whose pod is gone, except for `targets`, which the eviction handles.
+/// Errors are ignored; the next `evict` retries.
 pub(super) async fn tidy(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
     let namespace = &session.connection.namespace;
     let Ok(requests) = lifecycle.requests(namespace).await else { return };
@@ -20,7 +20,7 @@ pub(super) async fn tidy(session: &Session, lifecycle: &KubeLifecycle, targets: 
     }
 }
 
-/// The API server has no pod of that name, or another one.
+/// Whether no pod has the target's name and UID.
 async fn is_gone(lifecycle: &KubeLifecycle, namespace: &str, request: &RequestView) -> bool {
     let selection = Selection { labels: String::new(), name: Some(request.target.name.to_string()) };
     let pods = lifecycle.targets(namespace, &selection).await;

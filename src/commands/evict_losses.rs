@@ -1,4 +1,4 @@
-//! What goes with the chosen pods and does not come back by itself, told before they are asked to leave.
+//! Warnings about what an eviction loses for good: `emptyDir` data, bare pods and Jobs.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use crate::core::eviction::job::JobView;
 use crate::core::eviction::objects::TargetPod;
 use crate::render::text;
 
-/// Pods named in one sentence.
+/// Maximum number of names in a warning.
 pub(super) const NAMED: usize = 5;
 
-/// A sentence for each kind of loss.
+/// One warning per kind of loss.
 pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<String> {
     let running = pods.iter().filter(|pod| pod.ended.is_none()).collect::<Vec<_>>();
     let mut out = sentences(&running);

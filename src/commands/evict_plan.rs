@@ -1,4 +1,4 @@
-//! `evict --dry-run`: who would be asked for each pod, and what stands in the way. Deletes nothing.
+//! `evict --dry-run`: each pod's responders and PDBs.
 
 use serde_json::json;
 
@@ -16,7 +16,7 @@ use crate::core::eviction::order::{EVICTOR, Responder, in_order};
 use crate::error::CommandResult;
 use crate::render::table::{Column, Cut, Table};
 
-/// The evictor comes last for every pod, so that it is named with `-o wide` only.
+/// The evictor is every pod's last responder, so only `-o wide` lists it.
 const COLUMNS: &[Column] = &[
     Column::new("POD"),
     Column::wide("NODE"),
@@ -25,16 +25,16 @@ const COLUMNS: &[Column] = &[
     Column::filled("ANSWER"),
 ];
 
-/// What a line that is too wide gives up first: the API server's sentence, responders, budgets, then names.
+/// Truncation order for wide rows: the API server's message, responders, PDBs, then pod names.
 const CUTS: &[(usize, Cut)] = &[(4, Cut::End), (2, Cut::End), (3, Cut::End), (0, Cut::Middle)];
 
 /// One pod of the plan.
 struct Row {
     pod: TargetPod,
     responders: Vec<Responder>,
-    /// Those that cover the pod, or why they are not known.
+    /// The PDBs that select the pod, or the error from listing them.
     budgets: Result<Vec<BudgetView>, String>,
-    /// What the API server says to a deletion now; `None` when it was not asked.
+    /// The result of the server dry run, if any.
     answer: Option<EvictAnswer>,
 }
 
@@ -106,7 +106,7 @@ impl Row {
         let node = self.pod.node.as_deref().unwrap_or_default().to_owned();
         let is_tight = self.budgets.iter().flatten().any(|budget| budget.allowed <= 0);
         let answer = match &self.answer {
-            // The API server's sentence says nothing that the column beside it does not.
+            // The BUDGETS column already explains the rejection.
             Some(EvictAnswer::Refused { .. }) if is_tight && !wide => "blocked".to_owned(),
             _ => or_dash(self.answer_words()),
         };
@@ -140,7 +140,7 @@ impl Row {
     }
 }
 
-/// A column of dashes is left out.
+/// The table hides a column that has only dashes.
 fn or_dash(cell: String) -> String {
     if cell.is_empty() { "-".to_owned() } else { cell }
 }

@@ -1,4 +1,4 @@
-//! `kubectl kapr respond`: be a responder of graceful evictions from this machine.
+//! `kubectl kapr respond`: runs an eviction responder on this machine.
 
 use clap::Args;
 use jiff::Timestamp;
@@ -21,40 +21,41 @@ use crate::error::{CommandError, CommandResult};
 use crate::hook::{Command, Endpoint, Hook};
 use crate::render::respond::reporter;
 
-/// Answer graceful evictions: run a command when it is this responder's turn for a pod
+/// Act as an eviction responder: run a command before a pod is evicted
 ///
-/// Watches the Evictions (lifecycle.k8s.io) of pods that name this responder in their `spec.evictionResponders`. When its
-/// turn comes, the command runs with the pod's data in `$KAPR_POD_NAMESPACE`, `$KAPR_POD_NAME`, `$KAPR_POD_UID`,
-/// `$KAPR_POD_NODE` and others (docs/responder.md). Each line that it prints is shown to everybody who follows the eviction; `expected: 10m` says
-/// when it will be done. Exit code 0 is done, 75 is tried again later, any other one declines; after done and declined the
-/// next responder has its turn. The command is stopped when the eviction is withdrawn.
+/// Watches the Evictions (lifecycle.k8s.io) of pods that list this responder in `spec.evictionResponders`. When the
+/// responder becomes active, the command runs with `$KAPR_POD_NAMESPACE`, `$KAPR_POD_NAME`, `$KAPR_POD_UID`,
+/// `$KAPR_POD_NODE` and other variables set (docs/responder.md). Each line on stdout becomes the responder's status
+/// message; `expected: 10m` sets the expected completion time. Exit code 0 completes, 75 retries later, and any other
+/// code declines. After it completes or declines, the next responder becomes active. The command is stopped if the
+/// eviction is withdrawn.
 #[derive(Args, Clone, Debug)]
 #[command(group = clap::ArgGroup::new("work").required(true), after_help = super::examples::RESPOND)]
 pub struct RespondArgs {
-    /// Name of the responder, as pods give it in `spec.evictionResponders`
+    /// Responder name, as listed in `spec.evictionResponders`
     #[arg(long, value_name = "DOMAIN/KEY", value_parser = parse_name)]
     pub name: String,
-    /// Run this command with the shell
+    /// Shell command to run
     #[arg(long, value_name = "COMMAND", group = "work", value_parser = parse_command)]
     pub exec: Option<String>,
-    /// POST the pod's data to this address: the lines of the answer are the progress, 2xx is done, 429, 502 and 503 are
-    /// tried again, anything else declines
+    /// POST the pod's data to this URL. Response lines are progress; 2xx completes, 429, 502 and 503 are retried, and
+    /// any other status declines
     #[arg(long, value_name = "URL", group = "work")]
     pub http: Option<String>,
-    /// Only the pods that this label selector picks
+    /// Only respond for pods matching this label selector
     #[arg(short = 'l', long, value_name = "SELECTOR", default_value = "", hide_default_value = true)]
     pub selector: String,
-    /// In all namespaces
+    /// Watch all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
 }
 
-/// An empty command, as an unset variable of a script gives it, would succeed for every pod.
+/// Rejects an empty command, such as an unset shell variable, which would succeed for every pod.
 fn parse_command(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() { Err("an empty command would let every pod go") } else { Ok(text.to_owned()) }
 }
 
-/// A name that a pod may give in `spec.evictionResponders`.
+/// Validates a name as `spec.evictionResponders` does.
 fn parse_name(text: &str) -> Result<String, &'static str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric();
     let is_key = |key: &str| {
@@ -115,7 +116,7 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     Ok(exit)
 }
 
-/// The first signal ends this process once the work that runs is over; the second one stops that work. Answers the first.
+/// The first signal starts a graceful shutdown, and the second stops running hooks. Returns the first signal.
 async fn forward(close: watch::Sender<Closing>, screen: Screen<Event>) -> i32 {
     let Ok(mut signals) = Signals::listen() else { return std::future::pending().await };
     let first = signals.next().await;
@@ -125,7 +126,7 @@ async fn forward(close: watch::Sender<Closing>, screen: Screen<Event>) -> i32 {
     tokio::spawn(async move {
         signals.next().await;
         let _ = close.send(Closing::Stopping);
-        // Keeps the channel open: its end would be news for ever.
+        // Keep the channel open, or `changed()` would return at once forever.
         close.closed().await;
     });
     first

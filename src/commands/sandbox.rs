@@ -1,4 +1,4 @@
-//! `kubectl kapr sandbox`: serves the embedded cluster, so that kubectl can be pointed at it.
+//! `kubectl kapr sandbox`: serves the embedded cluster for use with kubectl.
 
 use std::io::IsTerminal as _;
 use std::net::SocketAddr;
@@ -15,25 +15,25 @@ use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 use crate::sandbox::{Lifecycle, Sandbox, SandboxConfig, Version};
 
-/// Serve the embedded cluster until Ctrl-C, for kubectl and for trying things out
+/// Serve the embedded cluster for kubectl and experiments, until Ctrl-C
 ///
-/// Without -f it begins with the Deployment `web`. For `kubectl apply` it needs --validate=false. Without --write-kubeconfig
-/// the kubeconfig is a temporary file, and goes to stdout where that is no terminal.
+/// Without -f it starts with the Deployment `web`. `kubectl apply` needs --validate=false. Without --write-kubeconfig
+/// the kubeconfig goes to a temporary file, and also to stdout if that is not a terminal.
 #[derive(Args, Clone, Debug)]
 pub struct SandboxArgs {
-    /// Address to listen on; only loopback addresses are taken, port 0 picks a free one
+    /// Loopback address to listen on; port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     pub listen: SocketAddr,
-    /// Write a kubeconfig for it here
+    /// Write the kubeconfig to this file
     #[arg(long, value_name = "FILE")]
     pub write_kubeconfig: Option<PathBuf>,
-    /// Objects to begin with
+    /// Manifests to apply at startup
     #[arg(short, long, value_name = "FILE")]
     pub filename: Vec<PathBuf>,
-    /// The version of Kubernetes it behaves like
+    /// Kubernetes version to emulate
     #[arg(long, value_name = "VERSION", value_parser = versions(), default_value = "1.37")]
     pub kubernetes: Version,
-    /// How much of the lifecycle API it has; versions before 1.37 have none
+    /// Lifecycle API support; versions before 1.37 have none
     #[arg(long, value_name = "MODE", value_parser = lifecycles(), default_value = "api")]
     pub evictions: Lifecycle,
 }
@@ -80,12 +80,12 @@ pub async fn run(args: &SandboxArgs) -> CommandResult {
         print(&served.kubeconfig())?;
     }
     let _ = tokio::signal::ctrl_c().await;
-    // One that is left behind does no harm.
+    // A leftover file is harmless.
     let _ = std::fs::remove_file(temporary);
     Ok(Exit::Done)
 }
 
-/// What there is to work on where nobody brings anything.
+/// The default workload without `-f`.
 const WEB: &str = "
 apiVersion: v1
 kind: Namespace
@@ -106,7 +106,7 @@ spec:
         resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 192Mi}}
 ";
 
-/// Whoever types the first command shall find pods that can be resized.
+/// Applies the default workload and waits until its pods are ready to be resized.
 async fn begin(sandbox: &Sandbox) -> CommandResult<()> {
     let failed = |what: String| CommandError::say(Exit::Unexpected, format!("the embedded cluster {what}"));
     sandbox.apply_yaml(WEB).await.map_err(|failure| failed(format!("refused its workload: {}", failure.message)))?;
@@ -114,7 +114,7 @@ async fn begin(sandbox: &Sandbox) -> CommandResult<()> {
     ready.map(|_| ()).map_err(|_| failed("did not get its pods ready".to_owned()))
 }
 
-/// The line to copy, and what to type after it.
+/// The startup message, with commands to try.
 fn first_words(address: &str, kubeconfig: &Path, has_web: bool) -> String {
     let kubeconfig = in_shell(&kubeconfig.to_string_lossy());
     let next = if has_web {

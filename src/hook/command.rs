@@ -1,4 +1,4 @@
-//! `--exec`: a command of this machine's shell, in a process group of its own, so that all it started stops with it.
+//! The `--exec` hook: a shell command in its own process group, so that its children stop with it.
 
 use std::process::{ExitStatus, Stdio};
 use std::sync::OnceLock;
@@ -13,21 +13,21 @@ use super::lines::Lines;
 use super::{Ended, Hook, Job, Line};
 use crate::core::eviction::duty::Ending;
 
-/// "Cannot be done now", from sysexits.h.
+/// `EX_TEMPFAIL` from sysexits.h.
 const LATER: i32 = 75;
 
-/// How long a command may take to stop when it is asked to.
+/// Grace period between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// How long its output may stay open after its end, in hands that it left behind.
+/// How long to keep reading output that child processes hold open after the command exits.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// A line for the shell.
+/// A shell command line.
 #[derive(Clone, Debug)]
 pub struct Command(pub String);
 
 impl Hook for Command {
-    async fn run(&self, job: &Job, said: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
+    async fn run(&self, job: &Job, output: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
         let mut child = match self.start(job) {
             Ok(child) => child,
             Err(error) => {
@@ -36,7 +36,7 @@ impl Hook for Command {
         };
         let group = Group::of(&child);
         let (out, err) = (child.stdout.take(), child.stderr.take());
-        let mut reading = Box::pin(async { tokio::join!(read(out, false, &said), read(err, true, &said)) });
+        let mut reading = Box::pin(async { tokio::join!(read(out, false, &output), read(err, true, &output)) });
         let stopped_at = OnceLock::new();
         let mut stopping = Box::pin(async {
             let _ = stop.await;
@@ -54,7 +54,7 @@ impl Hook for Command {
                 () = &mut stopping => {}
             }
         };
-        // A shell ends before what it started does; that may still undo its work.
+        // The shell exits before its children, which may still be cleaning up.
         let rest = stopped_at.get().map_or(Duration::ZERO, |at| GRACE.saturating_sub(at.elapsed()));
         let gone = tokio::time::timeout(rest, group.gone());
         let words = async {
@@ -74,14 +74,14 @@ impl Command {
         let mut command = tokio::process::Command::new(shell);
         command.arg(flag).arg(&self.0).envs(job.variables());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-        // Ctrl-C in the terminal is for us: we decide what becomes of the command.
+        // Keep the terminal's Ctrl-C from reaching the command; kapr decides when to stop it.
         #[cfg(unix)]
         command.process_group(0);
         command.spawn()
     }
 }
 
-/// What the exit code means. `aside`: the last line on stderr.
+/// Maps the exit status to a result. `aside` is the last line on stderr.
 fn ended(status: std::io::Result<ExitStatus>, aside: Option<String>) -> Ended {
     let (how, what) = match status {
         Ok(status) if status.success() => return Ended { how: Ending::Done, message: String::new() },
@@ -94,11 +94,11 @@ fn ended(status: std::io::Result<ExitStatus>, aside: Option<String>) -> Ended {
     Ended { how, message }
 }
 
-/// Hands on the lines of a stream and answers the last one.
+/// Forwards a stream's lines and returns the last one.
 async fn read(
     stream: Option<impl AsyncRead + Unpin>,
     aside: bool,
-    said: &mpsc::UnboundedSender<Line>,
+    output: &mpsc::UnboundedSender<Line>,
 ) -> Option<String> {
     let mut stream = stream?;
     let (mut lines, mut buffer, mut last) = (Lines::default(), [0; 4096], None);
@@ -107,7 +107,7 @@ async fn read(
         let whole = if count == 0 { lines.rest().into_iter().collect() } else { lines.push(&buffer[..count]) };
         for text in whole {
             last = Some(text.clone());
-            let _ = said.send(Line { text, aside });
+            let _ = output.send(Line { text, aside });
         }
         if count == 0 {
             return last;
@@ -115,7 +115,7 @@ async fn read(
     }
 }
 
-/// The processes of a command; what is left of them ends with this value.
+/// The command's process group, killed on drop.
 struct Group {
     #[cfg(unix)]
     leader: Option<rustix::process::Pid>,
@@ -133,25 +133,25 @@ impl Group {
         Self {}
     }
 
-    /// Waits until nobody of them is left.
+    /// Waits until the group is empty.
     async fn gone(&self) {
         #[cfg(unix)]
         while self.leader.is_some_and(|leader| rustix::process::test_kill_process_group(leader).is_ok()) {
-            // Nobody tells when the last one of a group has ended.
+            // There is no notification for an empty process group, so poll.
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// Asks them to end, or ends them.
-    fn end(&self, by_force: bool) {
+    /// Sends SIGTERM, or SIGKILL if `force` is set.
+    fn end(&self, force: bool) {
         #[cfg(unix)]
         if let Some(leader) = self.leader {
             use rustix::process::{Signal, kill_process_group};
-            // An error says that there is nobody left.
-            let _ = kill_process_group(leader, if by_force { Signal::KILL } else { Signal::TERM });
+            // An error means that the group is empty.
+            let _ = kill_process_group(leader, if force { Signal::KILL } else { Signal::TERM });
         }
         #[cfg(not(unix))]
-        let _ = by_force;
+        let _ = force;
     }
 }
 

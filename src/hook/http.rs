@@ -1,4 +1,4 @@
-//! `--http`: a POST with the pod's data; the lines of the answer are the progress, its end is the end of the work.
+//! The `--http` hook: POSTs the pod's data and streams the response lines as progress.
 
 use reqwest::{Client, StatusCode, Url};
 use tokio::sync::{mpsc, oneshot};
@@ -17,7 +17,7 @@ pub enum EndpointError {
     Client(#[source] reqwest::Error),
 }
 
-/// Where to ask.
+/// The hook's HTTP endpoint.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     url: Url,
@@ -30,12 +30,12 @@ impl Endpoint {
         if !matches!(url.scheme(), "http" | "https") {
             return Err(EndpointError::Scheme);
         }
-        // No time limit: the work takes as long as it takes, and the connection is its sign of life.
+        // No timeout: the work may take any time, and the open connection shows that it is alive.
         let client = Client::builder().user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"))).build();
         Ok(Self { url, client: client.map_err(EndpointError::Client)? })
     }
 
-    async fn ask(&self, job: &Job, said: &mpsc::UnboundedSender<Line>) -> Ended {
+    async fn ask(&self, job: &Job, output: &mpsc::UnboundedSender<Line>) -> Ended {
         let later = |message: String| Ended { how: Ending::Later, message };
         let mut answer = match self.client.post(self.url.clone()).json(&job.json()).send().await {
             Ok(answer) => answer,
@@ -51,7 +51,7 @@ impl Endpoint {
             };
             for text in whole {
                 last = Some(text.clone());
-                let _ = said.send(Line { text, aside: !status.is_success() });
+                let _ = output.send(Line { text, aside: !status.is_success() });
             }
             if is_end {
                 break;
@@ -62,16 +62,16 @@ impl Endpoint {
 }
 
 impl Hook for Endpoint {
-    async fn run(&self, job: &Job, said: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
+    async fn run(&self, job: &Job, output: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
         tokio::select! {
-            ended = self.ask(job, &said) => ended,
-            // The connection closes: the other side's sign to stop.
+            ended = self.ask(job, &output) => ended,
+            // Closing the connection tells the server to stop.
             _ = stop => Ended { how: Ending::Later, message: "stopped".to_owned() },
         }
     }
 }
 
-/// What the status of the answer means.
+/// Maps the response status to a result.
 fn ended(status: StatusCode, last: Option<String>) -> Ended {
     let (how, what) = match status {
         status if status.is_success() => return Ended { how: Ending::Done, message: String::new() },

@@ -1,16 +1,16 @@
-//! Bytes into lines, however they come: a line without end must not take memory without end.
+//! A line splitter with bounded memory.
 
-/// The API server takes 4000 characters of a message; more of a line is dropped.
+/// Maximum line length in bytes; the rest is dropped. A status message has at most 4000 characters.
 const LONGEST: usize = 4000 * 4;
 
-/// Collects bytes until a line is whole. A carriage return ends one too: that is how programs draw progress.
+/// Splits bytes into lines. A carriage return also ends a line, because progress bars use it.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     begun: Vec<u8>,
 }
 
 impl Lines {
-    /// The lines that these bytes make whole; empty ones are left out.
+    /// Returns the non-empty lines that these bytes complete.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Vec<String> {
         let mut whole = Vec::new();
         for byte in bytes {
@@ -23,7 +23,7 @@ impl Lines {
         whole
     }
 
-    /// What has come of a line that nobody ended.
+    /// Returns the unterminated last line.
     pub(super) fn rest(&mut self) -> Option<String> {
         let bytes = std::mem::take(&mut self.begun);
         let line = String::from_utf8_lossy(&bytes).trim().to_owned();

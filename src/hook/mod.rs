@@ -1,5 +1,4 @@
-//! The port to what a responder does about a pod: a command on this machine, or an HTTP endpoint.
-//! May not: know whose turn it is, or talk to a cluster.
+//! Responder hooks: a local command or an HTTP endpoint. Hooks have no cluster access or eviction logic.
 
 mod command;
 mod http;
@@ -15,45 +14,45 @@ pub use self::http::{Endpoint, EndpointError};
 use crate::core::eviction::duty::Ending;
 use crate::core::eviction::objects::{EvictionView, TargetPod};
 
-/// What a responder does about a pod.
+/// The work that a responder does for a pod.
 pub trait Hook: Send + Sync {
-    /// Does it once. Each line that it says goes to `said`. Ends soon after `stop` was told or dropped.
+    /// Runs the hook once, sending its output to `output`. Returns soon after `stop` is signaled or dropped.
     fn run(
         &self,
         job: &Job,
-        said: mpsc::UnboundedSender<Line>,
+        output: mpsc::UnboundedSender<Line>,
         stop: oneshot::Receiver<()>,
     ) -> impl Future<Output = Ended> + Send;
 }
 
-/// One line of the work.
+/// One line of hook output.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Line {
     pub text: String,
-    /// Said on the side (stderr): for people here, not for the cluster.
+    /// Logged locally and not reported to the cluster, like stderr.
     pub aside: bool,
 }
 
-/// How the work ended, and why where it did not do what it is for.
+/// The outcome of a hook run, with the reason for a failure.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ended {
     pub how: Ending,
     pub message: String,
 }
 
-/// What the work is about.
+/// The input of a hook run.
 #[derive(Clone, Debug)]
 pub struct Job {
     pub responder: Box<str>,
     pub namespace: Box<str>,
     pub pod: TargetPod,
     pub eviction: EvictionView,
-    /// From 1.
+    /// Starts at 1.
     pub attempt: u32,
 }
 
 impl Job {
-    /// As environment variables.
+    /// The input as environment variables.
     fn variables(&self) -> Vec<(&'static str, String)> {
         let (pod, eviction) = (&self.pod, &self.eviction);
         let pairs = |map: &std::collections::BTreeMap<String, String>| {
@@ -74,7 +73,7 @@ impl Job {
         ]
     }
 
-    /// The same as JSON.
+    /// The input as a JSON request body.
     fn json(&self) -> Value {
         let (pod, eviction) = (&self.pod, &self.eviction);
         let requesters: Vec<&str> = eviction.requesters.iter().map(|requester| &*requester.name).collect();

@@ -1,4 +1,4 @@
-//! A responder's events as text: a line for each, for people and logs; or JSON lines.
+//! Output of `kapr respond`: log lines or JSON lines.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use super::{Both, Reporter, Streams, text};
 use crate::core::eviction::duty_event::{DutyState, Event, Tally, TurnEvent};
 use crate::core::rollout::event::Level;
 
-/// The reporter for a mode. There is no live view: a responder runs for days, and others watch the evictions.
+/// The reporter for a mode. A responder is a long-running daemon, so it has no live view.
 pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     let output: Option<Box<dyn Reporter<Event>>> = match mode.output {
         OutputFlag::Text => None,
@@ -30,7 +30,7 @@ pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     }
 }
 
-/// Longer sentences are cut: a line of a command can be of any length.
+/// Maximum message length. Hook output is unbounded.
 const SENTENCE: usize = 1000;
 
 struct Plain {
@@ -69,7 +69,7 @@ fn turn_sentence(turn: &TurnEvent) -> String {
         DutyState::Declined => "declined",
         DutyState::Stopped => "stopped",
     };
-    // What the cluster is told may begin with the same word.
+    // The message may already start with this word.
     let word = if turn.message.starts_with(word) { "" } else { word };
     let parts = [word, &turn.message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
     format!("{}/{}: {parts}", turn.namespace, turn.target.name)

@@ -1,4 +1,4 @@
-//! One pod that we want to leave: what is still to be asked for it, what a driver has to write for it, and when it is over.
+//! The requester's state machine for one pod, including the controller writes that kapr makes in drive mode.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,30 +15,30 @@ use super::standing::Tries;
 use super::write::{Handle, Move, NewRequest, Write};
 use crate::core::time::{after, elapsed};
 
-/// Who we are in `spec.requester`.
+/// kapr's value of `spec.requester`.
 pub const REQUESTER: &str = "kapr.dev/cli";
 
-/// Under these names a driver writes: one for each of its two roles, because a server-side apply takes away what the same
-/// manager wrote before and leaves out now.
+/// Field managers in drive mode. Each role needs its own, because server-side apply removes the fields that a manager
+/// set earlier and now omits.
 pub const CONTROLLER_MANAGER: &str = "kapr-evictionrequest-controller";
 pub const EVICTOR_MANAGER: &str = "kapr-imperative-evictor";
 
-/// How long the controllers may take to say that an ended pod was evicted.
+/// Timeout for the controllers to report a terminated pod as evicted.
 const LAST_ANSWER: Duration = Duration::from_secs(10);
 
-/// How long an ended pod may stay as an object before it is left to those who hold it.
+/// Timeout for a terminated pod's object to be deleted. Finalizers can hold it indefinitely.
 const HELD: Duration = Duration::from_secs(30);
 
-/// How long a withdrawal waits until the active responder has been told.
+/// Timeout for a withdrawal to reach the active responder.
 const WITHDRAWAL: Duration = Duration::from_secs(5);
 
-/// What we want of the pod now.
+/// The desired state of the pod's eviction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Wish {
-    /// Others go first.
+    /// Waiting for other pods to be evicted first.
     Queued,
     Leave,
-    /// The eviction is taken back.
+    /// The eviction is being withdrawn.
     Stay {
         why: String,
         since: Timestamp,
@@ -46,29 +46,29 @@ pub enum Wish {
     Over(Fate),
 }
 
-/// A pod that was chosen.
+/// The eviction of one selected pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Case {
     pub target: Target,
-    /// The name of our `EvictionRequest`: the same for every process of this operator, so that a new one finds it.
+    /// Name of our `EvictionRequest`. It depends only on the pod and the operator, so a restarted process finds it.
     pub request: Box<str>,
     pub wish: Wish,
     pub tries: Option<Tries>,
     evictor: Evictor,
-    /// While we drive: what others had written when we began.
+    /// Set in drive mode: the other drivers' writes at the time we started.
     driving: Option<BTreeSet<Driver>>,
-    /// The UID of our request once it was there: when it is not any more, somebody has taken the eviction back.
+    /// UID of our request once observed. If that request disappears, the eviction was withdrawn externally.
     asked: Option<Box<str>>,
-    /// The UID of our request once its deletion was asked for: a new process may have made another one of that name.
+    /// UID of the request we tried to delete. A new process may since have created another with the same name.
     forgotten: Option<Box<str>>,
 }
 
-/// A case after a look, and what is to be done next.
+/// The result of one reconcile: the new state and the next action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
     pub case: Case,
     pub next: Move,
-    /// Somebody else has begun to drive, so we have stopped.
+    /// The field manager that took over driving from us.
     pub yielded_to: Option<Box<str>>,
 }
 
@@ -83,37 +83,37 @@ impl Case {
         matches!(self.wish, Wish::Over(_))
     }
 
-    /// Asked to leave and not gone yet.
+    /// Whether the eviction has started and not finished.
     pub const fn is_leaving(&self) -> bool {
         matches!(self.wish, Wish::Leave | Wish::Stay { .. })
     }
 
-    /// Its turn has come.
+    /// Starts the eviction.
     #[must_use]
     pub fn begin(self) -> Self {
         Self { wish: Wish::Leave, ..self }
     }
 
-    /// Back to the end of the queue, unless something was done about the pod already.
+    /// Requeues the pod, unless it is already terminating or terminated.
     #[must_use]
     pub fn wait_again(self, seen: &Seen<'_>) -> Self {
         let is_untouched = seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_none() && pod.ended.is_none());
         if self.wish == Wish::Leave && is_untouched { Self { wish: Wish::Queued, ..self } } else { self }
     }
 
-    /// From now on we play the controllers for this pod.
+    /// Starts acting as the controllers for this pod.
     #[must_use]
     pub fn drive(self, seen: &Seen<'_>) -> Self {
         Self { driving: Some(others(seen)), ..self }
     }
 
-    /// Somebody else drives.
+    /// Stops acting as the controllers.
     #[must_use]
     pub fn follow(self) -> Self {
         Self { driving: None, ..self }
     }
 
-    /// Takes the wish back. What has not begun stays as it is.
+    /// Withdraws the eviction, unless it is already withdrawn or finished.
     #[must_use]
     pub fn withdraw(self, why: &str, now: Timestamp) -> Self {
         match self.wish {
@@ -122,7 +122,7 @@ impl Case {
         }
     }
 
-    /// Admission does not let something in that has to be written. A withdrawal that gets no further is over.
+    /// Handles an admission denial of a write. A denied withdrawal is final.
     #[must_use]
     pub fn denied(self, message: &str, now: Timestamp) -> Self {
         if let Wish::Stay { why, .. } = &self.wish {
@@ -132,7 +132,7 @@ impl Case {
         self.withdraw(message, now)
     }
 
-    /// The API server's word on a try to evict.
+    /// Handles the response of the eviction subresource.
     #[must_use]
     pub fn answered(self, answer: &EvictAnswer, seen: &Seen<'_>) -> Self {
         if let EvictAnswer::Denied { message } = answer {
@@ -141,7 +141,7 @@ impl Case {
         Self { evictor: self.evictor.answered(&self.target, answer, seen), ..self }
     }
 
-    /// Looks at what there is and says what comes next.
+    /// Reconciles the observed state and returns the next action.
     pub fn step(mut self, seen: &Seen<'_>) -> Step {
         self.tries = Tries::of(self.tries, seen);
         self.evictor = self.evictor.heard(seen);
@@ -176,7 +176,7 @@ impl Case {
             return Move::write(Write::Request(NewRequest { name, target, requester: REQUESTER.into() }));
         };
         if own.deleting {
-            // Left by a process that was on its way out; a new one follows.
+            // An earlier process was deleting it. Wait, then create a new one.
             return Move::nothing();
         }
         if own.intent == Intent::Withdrawn {
@@ -190,7 +190,8 @@ impl Case {
         self.drive_on(seen)
     }
 
-    /// `kubectl delete evictionrequest` is how anybody stops an eviction: we do not ask again.
+    /// Whether our request was deleted or withdrawn externally. That is how users stop an eviction, so it is not
+    /// recreated.
     fn is_taken_back(&self, own: Option<&RequestView>, seen: &Seen<'_>) -> bool {
         let Some(asked) = &self.asked else { return false };
         match own {
@@ -199,12 +200,12 @@ impl Case {
         }
     }
 
-    /// The pod has ended: waits until that was said, and until the object is gone.
+    /// Waits for a terminated pod to be reported as evicted and for its object to be deleted.
     fn see_off(&mut self, own: Option<&RequestView>, seen: &Seen<'_>) -> Move {
         let over_at = seen.over_at.unwrap_or(seen.now);
         let since = elapsed(over_at, seen.now);
-        let is_said = controller::relevant(seen.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
-        if !is_said && since < LAST_ANSWER {
+        let is_reported = controller::relevant(seen.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
+        if !is_reported && since < LAST_ANSWER {
             return self.drive_on(seen).or(|| Move::wait_until(after(over_at, LAST_ANSWER)));
         }
         let fate = match seen.pod {
@@ -229,7 +230,7 @@ impl Case {
         own.map_or(Move::nothing(), |own| self.forget(own))
     }
 
-    /// Tells the responders that nobody wants the eviction any more, and forgets the request.
+    /// Withdraws the request, waits for the responders to be canceled, then deletes the request.
     fn stay(&mut self, own: Option<&RequestView>, why: &str, since: Timestamp, seen: &Seen<'_>) -> Move {
         let is_leaving = self.evictor.was_accepted || seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_some());
         let fate = match seen.pod {
@@ -238,7 +239,7 @@ impl Case {
             Sighting::Present(_) => Fate::Stays { message: why.to_owned() },
         };
         let Some(own) = own.filter(|own| !own.deleting) else {
-            // The garbage collector takes the Eviction; whoever is at work on it may hear of it before that.
+            // Try to cancel the active responder before the garbage collector deletes the Eviction.
             let canceled = self.cancel(seen);
             if canceled.write.is_none() {
                 self.wish = Wish::Over(fate);
@@ -250,9 +251,9 @@ impl Case {
             return intend(own, Intent::Withdrawn);
         }
         let others_want = seen.requests.iter().any(RequestView::wants_eviction);
-        let is_told = own.conditions.is_final() && own.observed_generation == Some(own.generation);
-        let nobody_began = seen.evictions.is_empty();
-        if !is_evicted && !others_want && !is_told && !nobody_began && elapsed(since, seen.now) < WITHDRAWAL {
+        let is_acknowledged = own.conditions.is_final() && own.observed_generation == Some(own.generation);
+        let not_started = seen.evictions.is_empty();
+        if !is_evicted && !others_want && !is_acknowledged && !not_started && elapsed(since, seen.now) < WITHDRAWAL {
             let next = if self.driving.is_some() { controller::next(&self.target, seen) } else { Move::nothing() };
             return next.or(|| Move::wait_until(after(since, WITHDRAWAL)));
         }
@@ -260,7 +261,7 @@ impl Case {
         self.forget(own)
     }
 
-    /// Tells the active responder, if we drive and nobody wants the eviction any more.
+    /// In drive mode, cancels the active responder once no requester wants the eviction.
     fn cancel(&self, seen: &Seen<'_>) -> Move {
         if self.driving.is_none() || seen.requests.iter().any(RequestView::wants_eviction) {
             return Move::nothing();
@@ -274,10 +275,10 @@ impl Case {
         forget(own)
     }
 
-    /// What a driver owes to other requesters when its own request is gone: labels that are true, and an answer. Not the
-    /// next turn: that is for whoever goes on wanting it.
+    /// In drive mode, updates labels and the other requesters' status after our request is gone. Activating the next
+    /// responder is left to the remaining requesters.
     fn tidy(&self, own: Option<&RequestView>, seen: &Seen<'_>) -> Move {
-        // Its deletion did not get through.
+        // Retry a failed deletion.
         if let Some(own) = own.filter(|own| !own.deleting && self.forgotten.as_ref() == Some(&own.uid)) {
             return forget(own);
         }
@@ -291,8 +292,8 @@ impl Case {
         }
     }
 
-    /// What the controllers would write now, if we play them. The evictor goes first: its last word saves the controller
-    /// a write that says that it waits for it.
+    /// The controllers' next write in drive mode. The evictor goes first, because its final report saves the controller
+    /// an interim status update.
     fn drive_on(&self, seen: &Seen<'_>) -> Move {
         if self.driving.is_none() {
             return Move::nothing();
@@ -301,7 +302,7 @@ impl Case {
     }
 }
 
-/// What we want is ours alone to say, whatever was written in between.
+/// Sets the intent without a resourceVersion precondition, since only the requester writes it.
 fn intend(own: &RequestView, intent: Intent) -> Move {
     Move::write(Write::Intend { request: Handle { version: None, ..own.into() }, intent })
 }
@@ -310,26 +311,26 @@ fn forget(own: &RequestView) -> Move {
     Move::write(Write::Forget { request: Handle { version: None, ..own.into() } })
 }
 
-/// The controllers will never evict this pod. `Failed` for any other reason is followed by the next `Eviction`.
+/// The reason the controllers will never evict this pod. After any other `Failed` reason they create a new `Eviction`.
 fn refusal(own: &RequestView, seen: &Seen<'_>) -> Option<String> {
     let failed =
         own.conditions.failed.as_ref().filter(|failed| failed.holds && &*failed.reason == "EvictionInvalid")?;
     let is_current = own.observed_generation == Some(own.generation);
-    let nobody_works = seen.evictions.iter().all(super::objects::EvictionView::is_final);
-    (is_current && nobody_works).then(|| failed.message.to_string())
+    let none_active = seen.evictions.iter().all(super::objects::EvictionView::is_final);
+    (is_current && none_active).then(|| failed.message.to_string())
 }
 
-/// Everybody but us who has driven evictions of this pod, with the time of the last write.
+/// The field managers, other than kapr's, that have driven this pod's evictions.
 pub fn others(seen: &Seen<'_>) -> BTreeSet<Driver> {
     let all = seen.evictions.iter().flat_map(|eviction| &eviction.drivers);
     all.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
 }
 
-/// `kapr-POD-HASH`: readable in a list, one for each pod and operator.
+/// `kapr-POD-HASH`, unique per pod and operator.
 fn request_name(target: &Target, operator: &str) -> Box<str> {
     let digest = Sha256::digest(format!("{operator}\n{}", target.uid));
     let hash = digest.iter().take(4).fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
-    // 253 characters are allowed; the hash tells pods apart whose names were cut.
+    // Names are limited to 253 characters. The hash keeps truncated names distinct.
     let name = target.name[..target.name.len().min(200)].trim_end_matches(['-', '.']);
     format!("kapr-{name}-{hash}").into()
 }

@@ -1,4 +1,4 @@
-//! Which pods are to leave.
+//! Selection of the pods to evict.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::core::pod::PodView;
 use crate::core::resources::ContainerResources;
 use crate::core::time::elapsed;
 
-/// Requests of earlier processes of this operator that did not see the end: none of `pods` is theirs.
+/// Requests left by earlier processes of this operator whose target is not in `pods`.
 pub fn left_behind<'a>(
     requests: &'a [RequestView],
     pods: &'a [TargetPod],
@@ -23,20 +23,20 @@ pub fn left_behind<'a>(
     })
 }
 
-/// A request that was left behind longer ago says nothing about what is meant now.
+/// Maximum age at which an orphaned request takes precedence over a new pod with the same name.
 const RESUMED_WITHIN: Duration = Duration::from_hours(1);
 
-/// The pods behind names.
+/// Pod names resolved to targets.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Named {
     pub targets: Vec<Target>,
-    /// Asked to leave by a process that died not long ago, and gone since then. Another pod has the name now; whether it is
-    /// meant as well is for people to say.
+    /// Targets of a recently interrupted eviction whose name now belongs to a new pod. The new pod is not evicted
+    /// unless the user asks again.
     pub replaced: Vec<Target>,
 }
 
-/// The pods of these names, or the names that no pod has. A name that no pod has any more may be that of a pod whose
-/// eviction was interrupted: then it has left.
+/// Resolves pod names, or returns those that were not found. The name of a deleted pod still resolves if an interrupted
+/// eviction targeted it.
 pub fn by_name(
     names: &[String],
     pods: &[TargetPod],
@@ -62,14 +62,14 @@ pub fn by_name(
     if missing.is_empty() { Ok(named) } else { Err(missing) }
 }
 
-/// All that run, those that are not ready first: they are missed the least.
+/// All pods that have not terminated. Unready pods come first, since evicting them costs no availability.
 pub fn all(pods: &[TargetPod]) -> Vec<Target> {
     let mut pods = pods.iter().filter(|pod| pod.ended.is_none()).collect::<Vec<_>>();
     pods.sort_by_key(|pod| (pod.ready, pod.target.name.clone()));
     pods.into_iter().map(|pod| pod.target.clone()).collect()
 }
 
-/// Those that ask for other values than the recommendation.
+/// The targets whose spec resources differ from the recommendation.
 pub fn off_target(targets: Vec<Target>, pods: &[PodView], recommendation: &ContainerResources) -> Vec<Target> {
     let is_off = |pod: &PodView| {
         recommendation.iter().any(|(name, wanted)| {
@@ -87,7 +87,7 @@ mod tests {
     use crate::core::pod::PodUid;
     use crate::core::time::after;
 
-    /// Another pod has the name of one that was asked to leave.
+    /// A new pod has the name of the evicted one.
     #[test]
     fn a_name_means_the_interrupted_eviction_for_an_hour() {
         let play = Play::begin(&[]);

@@ -1,8 +1,7 @@
-//! The two conditions that both kinds carry, `Failed` and `TargetEvicted`, and the sets of them that a controller writes.
+//! The `Failed` and `TargetEvicted` conditions of `EvictionRequest` and `Eviction`.
 
 use jiff::Timestamp;
 
-/// One condition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Condition {
     /// The status is `True`.
@@ -13,7 +12,6 @@ pub struct Condition {
     pub since: Timestamp,
 }
 
-/// Both of them, as far as they are there.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Conditions {
     pub failed: Option<Condition>,
@@ -29,12 +27,12 @@ impl Conditions {
         self.evicted.as_ref().is_some_and(|condition| condition.holds)
     }
 
-    /// The API server takes no other value any more.
+    /// Whether a condition is `True`. The API server rejects any later change.
     pub fn is_final(&self) -> bool {
         self.has_failed() || self.is_evicted()
     }
 
-    /// What `verdict` means for an object that has these conditions now: the time changes with the status only.
+    /// The conditions after applying `verdict`. `lastTransitionTime` changes only with the status.
     pub fn judged(&self, verdict: &Verdict, now: Timestamp) -> Self {
         let (failed, evicted) = verdict.words();
         let next = |old: Option<&Condition>, (holds, reason, message): Words| {
@@ -44,7 +42,7 @@ impl Conditions {
         Self { failed: next(self.failed.as_ref(), failed), evicted: next(self.evicted.as_ref(), evicted) }
     }
 
-    /// The same status, reason and message, with times of its own.
+    /// Copies these conditions over `old`, keeping its transition times where the status is unchanged.
     pub fn copied_to(&self, old: &Self, now: Timestamp) -> Self {
         let copy = |new: Option<&Condition>, old: Option<&Condition>| {
             let new = new?;
@@ -61,7 +59,7 @@ impl Conditions {
 /// Status, reason and message.
 type Words = (bool, Box<str>, Box<str>);
 
-/// What both conditions say together.
+/// The state that the two conditions express together.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
     Awaiting {
@@ -69,7 +67,7 @@ pub enum Verdict {
     },
     /// The pod object is gone.
     Deleted,
-    /// Every container has ended.
+    /// All containers have terminated.
     Terminal,
     Canceled,
     NoFurtherResponder,
@@ -78,14 +76,14 @@ pub enum Verdict {
     },
 }
 
-/// While an `EvictionRequest` has no `Eviction` yet.
+/// Condition message of an `EvictionRequest` that has no `Eviction` yet.
 pub const NO_EVICTION_YET: &str = "waiting for an Eviction to report on progress";
 
-/// The pod has ended, and the active responder has a moment to say its last word.
+/// Condition message while a terminated pod waits for the active responder's final report.
 pub const LAST_WORD: &str = "Target is evicted, but waiting for the last active responder update.";
 
 impl Verdict {
-    /// The words of the evictionrequest-controller, for `Failed` and `TargetEvicted`.
+    /// The `Failed` and `TargetEvicted` values that the evictionrequest-controller writes.
     fn words(&self) -> (Words, Words) {
         let one = |holds: bool, reason: &str, message: &str| (holds, reason.into(), message.into());
         let failed = |reason: &str, message: &str| (one(true, reason, message), one(false, "EvictionFailed", ""));

@@ -1,7 +1,7 @@
-//! Decides like the evictionrequest-controller of Kubernetes 1.38: which `Eviction` there should be for a pod, whose turn
-//! it is, and what its requesters are told. One write at a time; every one of them is in the table of docs/eviction.md.
+//! The logic of the Kubernetes 1.38 evictionrequest-controller: creates the `Eviction` for a pod, activates its
+//! responders and updates the requests' status. Returns one write at a time; docs/eviction.md lists them all.
 //!
-//! The API server checks the same rules. What it would refuse must never leave here.
+//! Every write must pass the API server's validation, which enforces the same rules.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use super::seen::Seen;
 use super::write::{Move, Progress, TurnOf, Write};
 use crate::core::time::{after, elapsed};
 
-/// A responder that was silent for so long loses its turn.
+/// A responder that sends no heartbeat for this long is interrupted.
 pub const LONGEST_SILENCE: Duration = Duration::from_mins(20);
 
-/// How long the active responder may take for its last word once the pod has ended.
+/// Timeout for the active responder's final report after the pod has terminated.
 pub const LAST_WORD_WITHIN: Duration = Duration::from_secs(5);
 
-/// So many requesters are remembered.
+/// Maximum length of `status.requesters`.
 const MOST_REQUESTERS: usize = 100;
 
 /// The next write for this pod.
@@ -51,8 +51,8 @@ pub fn next(target: &Target, seen: &Seen<'_>) -> Move {
     progress.or(|| answer(relevant, invalid.as_ref(), seen))
 }
 
-/// Whether something is left undone that the controllers do at once, or whether nobody but us has ever moved the eviction
-/// on: an earlier process of ours that died. Where that lasts, there are no controllers.
+/// Whether the controllers have pending work that they normally do at once, or only kapr has ever driven this eviction.
+/// If this persists, the cluster has no controllers.
 pub fn is_neglected(seen: &Seen<'_>) -> bool {
     let unanswered = seen.requests.iter().any(|request| {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
@@ -67,8 +67,7 @@ pub fn is_neglected(seen: &Seen<'_>) -> bool {
     unanswered || is_ours || open.filter_map(EvictionView::active).any(waits)
 }
 
-/// The `Eviction` that tells how the pod stands: one that succeeded, else the oldest that is at work, else the latest that
-/// failed.
+/// The `Eviction` that represents the pod: a successful one, else the oldest in progress, else the latest failed one.
 pub fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
     let since = |eviction: &EvictionView, evicted: bool| {
         let conditions = &eviction.conditions;
@@ -84,7 +83,7 @@ pub fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
         .or_else(|| failed.max_by_key(|eviction| since(eviction, false)))
 }
 
-/// Why there can be no `Eviction` of this pod.
+/// The reason no `Eviction` can be created for this pod.
 fn invalid(seen: &Seen<'_>) -> Option<Verdict> {
     let message = match seen.pod {
         Sighting::Gone if seen.evictions.is_empty() => "Target pod not found.",
@@ -96,10 +95,10 @@ fn invalid(seen: &Seen<'_>) -> Option<Verdict> {
     Some(Verdict::Invalid { message: message.to_owned() })
 }
 
-/// A second `Eviction` of the same pod that nobody has begun to work on.
+/// Fails a duplicate `Eviction` that has not started.
 fn duplicate(eviction: &EvictionView, seen: &Seen<'_>) -> Move {
     if !eviction.responders.is_empty() {
-        // The API server lets nobody end it before its responder has.
+        // The API server rejects a final condition while a responder is active.
         return Move::nothing();
     }
     let verdict = Verdict::Invalid { message: "Active Eviction already exists for the same target.".to_owned() };
@@ -108,7 +107,7 @@ fn duplicate(eviction: &EvictionView, seen: &Seen<'_>) -> Move {
     Move::write(Write::Progress { eviction: eviction.into(), progress })
 }
 
-/// The next transition of the `Eviction` that counts, or when to look again.
+/// The next status update of the relevant `Eviction`, or the time to requeue.
 fn progress(eviction: &EvictionView, seen: &Seen<'_>, is_wanted: bool) -> Move {
     let had = eviction.responders.iter().map(|responder| TurnOf {
         name: responder.name.clone(),
@@ -147,14 +146,14 @@ fn progress(eviction: &EvictionView, seen: &Seen<'_>, is_wanted: bool) -> Move {
     Move { write: Some(Write::Progress { eviction: eviction.into(), progress }), wake_at }
 }
 
-/// Whose turn it is, what both conditions say, and when time alone changes that.
+/// The new responder states and conditions, and when to requeue.
 struct Transition {
     turns: Vec<TurnOf>,
     verdict: Verdict,
     wake_at: Option<Timestamp>,
 }
 
-/// One transition: what is over comes before what is not wanted, and that before whose turn it is.
+/// Computes one transition. Precedence: pod termination, then withdrawal, then responder progress.
 fn turn(eviction: &EvictionView, mut turns: Vec<TurnOf>, seen: &Seen<'_>, is_wanted: bool) -> Transition {
     let now = seen.now;
     let active = turns.iter().position(|turn| turn.turn == Turn::Active);
@@ -196,14 +195,14 @@ fn turn(eviction: &EvictionView, mut turns: Vec<TurnOf>, seen: &Seen<'_>, is_wan
             wake_at = Some(after(now, LONGEST_SILENCE));
             Verdict::Awaiting { message: "" }
         }
-        // The last one has its end written first, and the consequence with the next write.
+        // Record the last responder's end now, and `NoFurtherResponder` in the next write.
         None if active.is_some() => Verdict::Awaiting { message: "" },
         None => Verdict::NoFurtherResponder,
     };
     Transition { turns, verdict, wake_at }
 }
 
-/// Who wants what: those who are there by relevance, then those who are remembered. One entry for each name.
+/// `status.requesters`: current requesters by relevance, then past ones, deduplicated by name.
 fn requesters(requests: &[RequestView], had: &[Requester]) -> Vec<Requester> {
     let mut live = requests.iter().collect::<Vec<_>>();
     live.sort_by_key(|request| (request.deleting, request.intent, request.created_at, request.name.clone()));
@@ -220,7 +219,7 @@ fn requesters(requests: &[RequestView], had: &[Requester]) -> Vec<Requester> {
     all
 }
 
-/// What the first requester who does not know it yet is told.
+/// Updates the status of the first request that is out of date.
 fn answer(relevant: Option<&EvictionView>, invalid: Option<&Verdict>, seen: &Seen<'_>) -> Move {
     let now = seen.now;
     let told = |request: &RequestView| -> Conditions {

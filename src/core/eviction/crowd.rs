@@ -1,29 +1,29 @@
-//! How many pods are away: those that their workloads want and that are not ready. What `--max-unavailable` counts.
+//! Availability of the selected pods' workloads, for `--max-unavailable`.
 
 use std::collections::BTreeMap;
 
 use super::objects::{Keeper, TargetPod};
 use crate::core::pod::PodUid;
 
-/// Pods that are away, or will be soon.
+/// Counts of pods that are or will soon be unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Away {
-    /// Wanted, and not ready.
+    /// Desired replicas that are not ready.
     pub missing: usize,
-    /// Asked to leave, and still there.
+    /// Evictions in flight.
     pub leaving: usize,
-    /// Those of them that are not among the missing yet.
+    /// Evictions in flight whose pod is still ready, and so not counted in `missing`.
     pub leaving_ready: usize,
 }
 
 impl Away {
-    /// Whether one more pod may be asked to leave, at most `most` at a time. One that is not ready is away already, and its
-    /// successor may do better.
-    pub const fn allows(self, is_ready: bool, most: usize) -> bool {
-        self.leaving < most && (!is_ready || self.missing + self.leaving_ready < most)
+    /// Whether one more eviction may start with at max_unavailable `max_unavailable` pods unavailable. Evicting an unready pod costs no
+    /// availability.
+    pub const fn allows(self, is_ready: bool, max_unavailable: usize) -> bool {
+        self.leaving < max_unavailable && (!is_ready || self.missing + self.leaving_ready < max_unavailable)
     }
 
-    /// One more is on its way.
+    /// Counts one more eviction in flight.
     pub fn add(&mut self, is_ready: bool) {
         self.leaving += 1;
         self.leaving_ready += usize::from(is_ready);
@@ -35,7 +35,7 @@ impl Away {
 struct Member {
     name: Box<str>,
     is_ready: bool,
-    /// It is not being deleted.
+    /// Neither terminating nor terminated.
     stays: bool,
     has_node: bool,
     unschedulable: Option<Box<str>>,
@@ -45,9 +45,9 @@ struct Member {
 #[derive(Debug, Default)]
 struct Group {
     pods: BTreeMap<PodUid, Member>,
-    /// So many pods does the workload want, as far as it says so.
+    /// The workload's desired replicas, if known.
     wanted: Option<usize>,
-    /// The most pods that were ready at once.
+    /// The highest number of ready pods observed.
     best: usize,
 }
 
@@ -56,20 +56,20 @@ impl Group {
         self.pods.values().filter(|pod| pod.is_ready).count()
     }
 
-    /// After pods have changed.
+    /// Updates the counts after a pod change.
     fn count(&mut self) {
         let ready = self.ready();
         self.best = self.best.max(ready);
-        // It was scaled up since it was asked.
+        // The workload may have scaled up since it was read.
         self.wanted = self.wanted.map(|wanted| wanted.max(ready));
     }
 
-    /// So many ready pods there should be: as many as there were, where nobody says it.
+    /// The desired replicas, or the peak ready count if they are unknown.
     fn expected(&self) -> usize {
         self.wanted.unwrap_or(self.best)
     }
 
-    /// Every successor is there, and the scheduler has looked at it.
+    /// Whether every replacement pod exists and is scheduled or unschedulable.
     fn is_placed(&self) -> bool {
         let staying = self.pods.values().filter(|pod| pod.stays);
         let placed = staying.filter(|pod| pod.has_node || pod.unschedulable.is_some());
@@ -77,14 +77,14 @@ impl Group {
     }
 }
 
-/// The pods of the workloads of those that were chosen.
+/// Pod readiness in the workloads that own the selected pods.
 #[derive(Debug, Default)]
 pub struct Crowd {
     groups: BTreeMap<Keeper, Group>,
 }
 
 impl Crowd {
-    /// Everything that is watched; `is_chosen` tells whose workloads count.
+    /// Replaces the state with a full list. Only workloads that own an `is_chosen` pod are tracked.
     pub fn list(&mut self, pods: &[TargetPod], is_chosen: impl Fn(&PodUid) -> bool) {
         for keeper in pods.iter().filter(|pod| is_chosen(&pod.target.uid)).filter_map(|pod| pod.keeper.clone()) {
             self.groups.entry(keeper).or_default();
@@ -122,40 +122,40 @@ impl Crowd {
         }
     }
 
-    /// Whom to ask how many pods there should be.
+    /// The tracked workloads.
     pub fn keepers(&self) -> impl Iterator<Item = &Keeper> {
         self.groups.keys()
     }
 
-    /// What one of them answered; `None` where that may not be asked, or it does not say so.
+    /// Sets a workload's desired replicas; `None` if they cannot be read.
     pub fn want(&mut self, keeper: &Keeper, wanted: Option<usize>) {
         if let Some(group) = self.groups.get_mut(keeper) {
             group.wanted = wanted;
         }
     }
 
-    /// Ready pods, and how many there should be.
+    /// The ready and the expected pod count.
     pub fn ready_of(&self) -> (usize, usize) {
         self.groups.values().fold((0, 0), |(ready, all), group| (ready + group.ready(), all + group.expected()))
     }
 
-    /// Pods without a ready successor. What one workload has too many does not make up for what another one lacks.
+    /// Desired replicas that are not ready. A surplus in one workload does not offset a shortage in another.
     pub fn missing(&self) -> usize {
         self.groups.values().map(|group| group.expected().saturating_sub(group.ready())).sum()
     }
 
-    /// Every successor is there, and the scheduler has looked at it.
+    /// Whether every replacement pod exists and is scheduled or unschedulable.
     pub fn is_placed(&self) -> bool {
         self.groups.values().all(Group::is_placed)
     }
 
-    /// Pods that no node takes, each with the scheduler's reason.
+    /// A message for each unschedulable pod, with the scheduler's reason.
     pub fn unschedulable(&self) -> impl Iterator<Item = String> {
         let pods = self.groups.values().flat_map(|group| group.pods.values()).filter(|pod| pod.stays);
         pods.filter_map(|pod| Some(format!("no node takes {}: {}", pod.name, pod.unschedulable.as_deref()?)))
     }
 
-    /// `None`: nobody brings it back.
+    /// `None` if no tracked workload replaces the pod.
     fn readiness(&self, uid: &PodUid) -> Option<bool> {
         self.groups.values().find_map(|group| group.pods.get(uid)).map(|pod| pod.is_ready)
     }
@@ -164,12 +164,12 @@ impl Crowd {
         self.readiness(uid) == Some(true)
     }
 
-    /// Whether its leaving takes a ready pod away. One that nobody brings back takes its place until it is gone.
+    /// Whether evicting the pod reduces availability. A pod that is not replaced counts until it is gone.
     pub fn takes_place(&self, uid: &PodUid) -> bool {
         self.readiness(uid) != Some(false)
     }
 
-    /// Who is away while these are on their way.
+    /// The unavailable counts while these pods are being evicted.
     pub fn away<'a>(&self, leaving: impl Iterator<Item = &'a PodUid>) -> Away {
         let mut away = Away { missing: self.missing(), ..Away::default() };
         leaving.for_each(|uid| away.add(self.takes_place(uid)));

@@ -1,4 +1,4 @@
-//! Who may leave, case by case and as a law. May not: know the engine.
+//! Example and property tests for `--max-unavailable`.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::core::eviction::objects::Target;
 use crate::core::eviction::tests::play;
 
 impl Crowd {
-    /// Whether one more pod may be asked to leave while these are on their way.
+    /// Whether `uid` may be evicted while `leaving` are in flight.
     fn may_leave(&self, uid: &PodUid, leaving: &BTreeSet<PodUid>, most: usize) -> bool {
         self.away(leaving.iter()).allows(self.takes_place(uid), most)
     }
@@ -67,7 +67,7 @@ fn pods_of_others_do_not_count() {
     assert_eq!((crowd.ready_of(), crowd.keepers().count()), ((1, 1), 1));
 }
 
-/// One that is rolling out has one pod more than it wants for a while.
+/// A workload has a surge pod during its rollout.
 #[test]
 fn workloads_do_not_make_up_for_each_other() {
     let mut crowd = Crowd::default();
@@ -83,12 +83,12 @@ fn workloads_do_not_make_up_for_each_other() {
 
 #[derive(Clone, Copy, Debug)]
 enum Happens {
-    /// As many are asked to leave as may.
+    /// Start as many evictions as allowed.
     Asked,
-    /// One of those that were asked is deleted, and later gone.
+    /// An evicted pod starts terminating.
     Deleted(usize),
     Gone(usize),
-    /// The controller makes a pod where one is missing.
+    /// The controller creates a missing pod.
     Born,
     Ready(usize),
 }
@@ -103,7 +103,7 @@ fn happens() -> impl Strategy<Value = Happens> {
     ]
 }
 
-/// A workload whose pods leave.
+/// A workload whose pods are being evicted.
 struct Story {
     crowd: Crowd,
     pods: Vec<TargetPod>,
@@ -156,7 +156,7 @@ impl Story {
         }
     }
 
-    /// Ready pods that nobody has asked to leave.
+    /// Ready pods that are not being evicted.
     fn staying(&self) -> usize {
         let stays = |pod: &&TargetPod| pod.ready && !self.leaving.contains(&pod.target.uid);
         self.pods.iter().filter(stays).count()
@@ -164,7 +164,7 @@ impl Story {
 }
 
 proptest! {
-    /// Whatever was missing at the beginning: nobody is asked to leave who would have to be missed beyond what is allowed.
+    /// From any initial state, evictions never push unavailability beyond the limit.
     #[test]
     fn never_more_are_away_than_allowed(
         begin in proptest::collection::vec(any::<bool>(), 1..9),

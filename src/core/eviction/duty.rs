@@ -1,6 +1,4 @@
-//! One turn of a responder that is this process: when its work begins, what it reports of itself, and when it has to stop.
-//!
-//! Told what there is and what the work says; answers what to do next. Time comes with each question.
+//! The state machine of `kapr respond` for one `Eviction`: when to start the hook, report status and stop.
 
 use std::time::Duration;
 
@@ -10,36 +8,35 @@ use super::objects::{EvictionView, ResponderView, Turn};
 use super::write::Report;
 use crate::core::time::{after, elapsed};
 
-/// Responders are asked for a sign every three minutes; after twenty the next one has its turn.
+/// The heartbeat interval that the API recommends. A responder is interrupted after 20 minutes without one.
 const HEARTBEAT: Duration = Duration::from_mins(3);
 
-/// So many reports may follow each other closely, so that short work is seen; on average one in 20 seconds is asked for.
+/// Reports allowed per window. The API recommends one every 20 seconds on average; a burst keeps short tasks visible.
 const CLOSE_REPORTS: usize = 3;
 const CLOSE: Duration = Duration::from_mins(1);
 
-/// Rests before work that could not be done yet is tried again, and before a report that did not get through.
+/// Backoff for retrying the hook, then for retrying a failed report.
 const FIRST_REST: Duration = Duration::from_secs(5);
 const LONGEST_REST: Duration = Duration::from_mins(3);
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 
-/// The API server takes an end only while it is the present, give or take 30 seconds.
+/// The API server only accepts a `completionTime` within 30 seconds of its clock.
 const PRESENT: Duration = Duration::from_secs(20);
 
-/// How the work ended.
+/// The outcome of one hook run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ending {
-    /// It did what it is for.
     Done,
-    /// It cannot be done now; to be tried again.
+    /// Temporary failure; retry.
     Later,
-    /// It will not be done: the next responder has its turn.
+    /// Permanent failure; the next responder becomes active.
     Declined,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Work {
-    /// Not begun by this process.
+    /// Not started by this process.
     Ahead,
     Running,
     Resting {
@@ -54,25 +51,25 @@ enum Work {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next {
     Report(Report),
-    /// Begin the work; it counts its tries from 1.
+    /// Start the hook. `attempt` counts from 1.
     Begin {
         attempt: u32,
     },
-    /// The work has to stop, for this reason.
+    /// Stop the hook.
     Stop {
         why: String,
     },
-    /// Nothing, until something happens or this time has come.
+    /// Wait for an event, or until this time.
     Wait {
         until: Option<Timestamp>,
     },
-    /// It is not our turn any more, and nothing of ours runs.
+    /// The responder is no longer active and its hook is not running.
     Leave {
         why: String,
     },
 }
 
-/// Our turn in one Eviction.
+/// This responder's task in one Eviction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Duty {
     responder: Box<str>,
@@ -82,14 +79,14 @@ pub struct Duty {
     attempt: u32,
     message: String,
     expected_at: Option<Timestamp>,
-    /// What the API server was last told.
+    /// The last report that the API server accepted.
     said: Option<Report>,
     said_at: Vec<Timestamp>,
     failures: u32,
     silent_until: Option<Timestamp>,
 }
 
-/// Whether this Eviction waits for us: it is our turn, and we have not said that we are done.
+/// Whether `responder` is active in this Eviction and has not reported completion.
 pub fn is_our_turn(eviction: &EvictionView, responder: &str) -> bool {
     !eviction.is_final() && active(eviction, responder).is_some_and(|mine| mine.completed_at.is_none())
 }
@@ -99,7 +96,7 @@ fn active<'a>(eviction: &'a EvictionView, responder: &str) -> Option<&'a Respond
 }
 
 impl Duty {
-    /// A turn that has just been noticed; the work of an earlier process is begun again.
+    /// Creates the task. Work that an earlier process started is restarted.
     pub fn new(responder: &str, eviction: EvictionView) -> Self {
         let mine = eviction.responder(responder);
         let resumed = mine.is_some_and(|mine| mine.heartbeat_at.is_some());
@@ -138,17 +135,17 @@ impl Duty {
             Work::Resting { .. } | Work::Running => {}
         }
         let beat = after(self.said_at.last().copied().unwrap_or(now), HEARTBEAT);
-        let is_news = said.message != report.message || said.expected_at != report.expected_at;
+        let has_changed = said.message != report.message || said.expected_at != report.expected_at;
         let close = self.said_at.len().checked_sub(CLOSE_REPORTS).map(|first| after(self.said_at[first], CLOSE));
-        let speak_at = if is_news { close.map_or(now, |at| at.min(beat)) } else { beat };
-        if speak_at <= now {
+        let report_at = if has_changed { close.map_or(now, |at| at.min(beat)) } else { beat };
+        if report_at <= now {
             return Next::Report(report);
         }
         let rest = if let Work::Resting { until } = self.work { Some(until) } else { None };
-        Next::Wait { until: rest.into_iter().chain([speak_at]).min() }
+        Next::Wait { until: rest.into_iter().chain([report_at]).min() }
     }
 
-    /// Our entry while it is our turn, else why it is not.
+    /// Our status entry while we are active, otherwise the reason we are not.
     fn standing(&self) -> (Option<&ResponderView>, String) {
         let Some(eviction) = &self.eviction else { return (None, "the Eviction was deleted".to_owned()) };
         let turn = eviction.responder(&self.responder).map(|mine| mine.turn);
@@ -164,9 +161,9 @@ impl Duty {
         (None, why.to_owned())
     }
 
-    /// All that is ours: what is left out of a server-side apply is taken away.
+    /// Our complete status entry. Server-side apply removes omitted fields.
     fn report(&self, mine: &ResponderView, now: Timestamp) -> Report {
-        // A clock that is a little behind must not take a sign back.
+        // The heartbeat must not go backwards if our clock lags.
         let now = [mine.started_at, mine.heartbeat_at].into_iter().flatten().fold(now, Timestamp::max);
         let completed_at = match self.work {
             Work::Over { at } if elapsed(at, now) < PRESENT => Some(at.max(mine.started_at.unwrap_or(at))),
@@ -177,7 +174,7 @@ impl Duty {
             name: self.responder.clone(),
             started_at: None,
             heartbeat_at: Some(now),
-            // The API server refuses a time that has passed.
+            // The API server rejects a time in the past.
             expected_at: self.expected_at.filter(|at| completed_at.is_none() && *at > now),
             completed_at,
             message: self.message.clone(),
@@ -188,20 +185,20 @@ impl Duty {
         self.eviction.as_ref()
     }
 
-    /// Where the work stands, in the words that the cluster is told.
+    /// The current status message.
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// The work is over and the API server does not know it yet.
+    /// Whether the hook has finished but its completion has not been stored.
     pub fn owes_its_end(&self) -> bool {
-        let was_told = self.said.as_ref().is_some_and(|said| said.completed_at.is_some());
+        let was_reported = self.said.as_ref().is_some_and(|said| said.completed_at.is_some());
         let mine = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
-        let knows = was_told || mine.is_some_and(|mine| mine.completed_at.is_some());
+        let knows = was_reported || mine.is_some_and(|mine| mine.completed_at.is_some());
         matches!(self.work, Work::Over { .. }) && !knows
     }
 
-    /// The Eviction as it is now; `None` when it is gone.
+    /// Updates the cached Eviction; `None` if it was deleted.
     pub fn seen(&mut self, eviction: Option<EvictionView>) {
         self.eviction = eviction;
     }
@@ -211,7 +208,8 @@ impl Duty {
         self.work = Work::Running;
     }
 
-    /// A line of the work: `expected: 10m` or `expected: TIME` says when it will be done, anything else how it stands.
+    /// Handles a line of hook output. `expected: 10m` or `expected: TIME` sets the expected completion time; any other
+    /// line becomes the status message.
     pub fn line(&mut self, line: &str, now: Timestamp) {
         let line = line.trim();
         match line.strip_prefix("expected:").map(str::trim).and_then(|text| expected(text, now)) {
@@ -221,7 +219,7 @@ impl Duty {
         }
     }
 
-    /// The work has ended. `message` is why, where it did not do what it is for.
+    /// Handles the end of a hook run. `message` explains a failure.
     pub fn ended(&mut self, ending: Ending, message: &str, now: Timestamp) {
         self.work = match ending {
             Ending::Done | Ending::Declined => Work::Over { at: now },
@@ -237,19 +235,19 @@ impl Duty {
         }
     }
 
-    /// The work was stopped because our turn is over.
+    /// Records that the hook was stopped because the responder is no longer active.
     pub fn stopped(&mut self) {
         self.work = Work::Ahead;
     }
 
-    /// The report is stored.
+    /// Records an accepted report.
     pub fn reported(&mut self, report: Report, now: Timestamp) {
         self.said = Some(report);
         self.said_at.push(now);
         (self.failures, self.silent_until) = (0, None);
     }
 
-    /// The report did not get through, or was refused: the next one waits a little longer each time.
+    /// Backs off after a failed report.
     pub fn unheard(&mut self, now: Timestamp) {
         let pause = FIRST_PAUSE.saturating_mul(1 << self.failures.min(10)).min(LONGEST_PAUSE);
         self.failures += 1;
@@ -257,7 +255,7 @@ impl Duty {
     }
 }
 
-/// A time, or a span from now.
+/// Parses a future timestamp, or a duration from now.
 fn expected(text: &str, now: Timestamp) -> Option<Timestamp> {
     let span = || humantime::parse_duration(text).ok().map(|span| after(now, span));
     text.parse::<Timestamp>().ok().or_else(span).filter(|at| *at >= now)

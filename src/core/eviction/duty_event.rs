@@ -1,4 +1,4 @@
-//! What a responder has to tell, for people and programs. An event is complete in itself.
+//! Events of `kapr respond`. Each is self-contained.
 
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ pub enum Event {
     Listening {
         responder: Box<str>,
         context: Option<String>,
-        /// `None`: all of them.
+        /// `None` for all namespaces.
         namespace: Option<String>,
         /// Label selector of the pods; empty for all.
         selector: String,
@@ -25,7 +25,7 @@ pub enum Event {
     Result(Tally),
 }
 
-/// What became of one turn of ours.
+/// A state change of one responder task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TurnEvent {
@@ -40,25 +40,25 @@ pub struct TurnEvent {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub enum DutyState {
     Begun,
-    /// A line of the work.
+    /// A line of hook output.
     Working,
-    /// To be tried again.
+    /// Waiting to retry.
     Resting,
     Done,
-    /// The next responder has its turn.
+    /// The hook failed; the next responder becomes active.
     Declined,
-    /// The work was stopped: it is not our turn any more, or this process ends.
+    /// The hook was stopped: the responder is no longer active, or the process is shutting down.
     Stopped,
 }
 
-/// How it all ended.
+/// Totals at exit.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Tally {
     pub done: usize,
     pub declined: usize,
     pub stopped: usize,
-    /// `NAMESPACE/NAME` of the pods whose turn is still ours: nobody works on them now.
+    /// `NAMESPACE/NAME` of the pods for which this responder is still active, with no process serving them.
     pub left: Vec<String>,
     pub exit_code: u8,
 }

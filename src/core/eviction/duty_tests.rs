@@ -1,4 +1,4 @@
-//! One turn of a responder, second by second.
+//! Tests for the responder task.
 
 use super::*;
 use crate::core::eviction::conditions::{Condition, Conditions};
@@ -12,7 +12,7 @@ fn at(seconds: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + seconds).unwrap()
 }
 
-/// An Eviction whose first responder is us, with our turn since second 0.
+/// An Eviction whose first responder is `ME`, started at second 0.
 fn eviction(turn: Turn) -> EvictionView {
     let mut mine = ResponderView::new(Responder { name: ME.into(), priority: 10_000 });
     (mine.turn, mine.started_at) = (turn, Some(at(0)));
@@ -32,7 +32,7 @@ fn eviction(turn: Turn) -> EvictionView {
     }
 }
 
-/// Lets the duty speak if it wants to; what it said.
+/// Stores and returns the task's next report, if one is due.
 fn hear(duty: &mut Duty, second: i64) -> Option<Report> {
     let Next::Report(report) = duty.next(at(second)) else { return None };
     let mut eviction = duty.eviction.clone()?;
@@ -43,7 +43,7 @@ fn hear(duty: &mut Duty, second: i64) -> Option<Report> {
     Some(report)
 }
 
-/// A duty whose work runs since second 0.
+/// A task whose hook has been running since second 0.
 fn working() -> Duty {
     let mut duty = Duty::new(ME, eviction(Turn::Active));
     assert_eq!(hear(&mut duty, 0).unwrap().message, "begun", "it says so before it begins");

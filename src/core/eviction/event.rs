@@ -1,6 +1,6 @@
-//! What happened to the pods that shall leave, for people and programs: one stream that every view reads.
+//! Events of `kapr evict`, the input of every eviction view.
 //!
-//! An event is complete in itself. Texts that came from the cluster are carried as they are; the reader makes them safe.
+//! Each event is self-contained. Text from the cluster is not sanitized here; the renderer does that.
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use crate::core::rollout::event::Level;
 #[serde(tag = "kind", rename_all_fields = "camelCase")]
 pub enum Event {
     Started(Started),
-    /// The eviction of a pod went on.
+    /// A pod's eviction changed.
     Pod(Box<PodEvent>),
-    /// Who moves the evictions on changed.
+    /// The mode changed.
     Mode {
         mode: Mode,
-        /// Why.
+        /// The reason.
         message: String,
     },
-    /// Something that is no failure yet and that a person should know.
+    /// An informational message or warning.
     Notice {
         level: Level,
         message: String,
@@ -33,24 +33,23 @@ pub enum Event {
     Result(Box<EvictResult>),
 }
 
-/// Who moves evictions on.
+/// How evictions are driven.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
-    /// The cluster's controllers: we only ask for the eviction.
+    /// kapr creates requests, and the cluster's controllers process them.
     Request,
-    /// This process plays the controllers of a cluster that has none.
+    /// kapr also acts as the controllers.
     Drive,
-    /// The cluster has no lifecycle API: pods are evicted through their subresource.
+    /// kapr calls the eviction subresource directly, without the lifecycle API.
     Api,
 }
 
-/// The minor version of Kubernetes that brings controllers for evictions.
+/// The first Kubernetes minor version with eviction controllers.
 const CONTROLLERS: u32 = 38;
 
 impl Mode {
-    /// What to begin with. Kubernetes 1.37 has the API and no controllers; whoever runs them there all the same is noticed,
-    /// and given way to.
+    /// The initial mode. Kubernetes 1.37 has the API but no controllers; if some run there anyway, kapr yields to them.
     pub const fn first(is_served: bool, minor: u32, may_drive: bool) -> Self {
         match (is_served, may_drive) {
             (false, _) => Self::Api,
@@ -67,9 +66,8 @@ pub struct Started {
     pub namespace: String,
     pub operator: String,
     pub mode: Mode,
-    /// Names of the pods, in the order in which they are asked to leave.
+    /// Pod names in eviction order.
     pub pods: Vec<Box<str>>,
-    /// So many at a time.
     pub max_unavailable: usize,
 }
 
@@ -82,50 +80,49 @@ pub struct PodEvent {
     pub state: PodState,
     /// When this state began.
     pub since: Timestamp,
-    /// In the order of their turns; empty until the eviction has begun.
+    /// In activation order; empty until the eviction has started.
     pub responders: Vec<ResponderView>,
     /// Why the pod could not be evicted yet.
     pub blocked: Option<Blocked>,
-    /// What else there is to say.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
 }
 
-/// Where the eviction of a pod stands.
+/// The state of a pod's eviction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub enum PodState {
-    /// Others go first.
+    /// Waiting for other pods to be evicted first.
     Queued,
-    /// Asked for; nobody has begun.
+    /// Requested, with no active responder yet.
     Requested,
-    /// A responder of the pod is at work.
+    /// One of the pod's own responders is active.
     Responding,
-    /// The evictor asks for the pod's deletion.
+    /// The evictor is active.
     Evicting,
-    /// The API server refuses the deletion for now.
+    /// The API server rejects the eviction for now.
     Blocked,
     /// The pod is being deleted.
     Terminating,
-    /// Not wanted any more; the responder has to hear of it.
+    /// Withdrawn; waiting for the active responder to be canceled.
     Withdrawing,
-    /// Nothing of the pod runs any more.
+    /// The pod has terminated.
     Evicted,
-    /// The eviction was withdrawn or cannot be; the pod stays.
+    /// The eviction was withdrawn or refused.
     Stays,
 }
 
-/// The API server refuses the eviction.
+/// Details of a blocked eviction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Blocked {
-    /// Refusals so far.
+    /// Rejected attempts so far.
     pub attempts: u32,
-    /// Since the first one that was seen.
+    /// When the first rejection was observed.
     pub since: Timestamp,
     pub next_try: Timestamp,
-    /// In the API server's words.
+    /// The API server's message.
     pub message: String,
-    /// The budgets that cover the pod, as they are now.
+    /// The current state of the PDBs that select the pod.
     pub budgets: Vec<BudgetView>,
     /// The pod was not ready while blocked: `unhealthyPodEvictionPolicy: AlwaysAllow` would have allowed its eviction.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -139,14 +136,14 @@ pub struct BudgetView {
     pub name: String,
     pub healthy: i64,
     pub needed: i64,
-    /// Pods that may be away beyond those that are.
+    /// `status.disruptionsAllowed`.
     pub allowed: i64,
-    /// Pods that it covers.
+    /// `status.expectedPods`.
     pub expected: i64,
-    /// Why nobody can tell how many may leave, in the words of its own condition.
+    /// The message of its condition if the disruption controller cannot compute the status.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub trouble: String,
-    /// Its `minAvailable` is a number: with more pods there is room.
+    /// Its `minAvailable` is an integer, so adding replicas allows disruptions.
     #[serde(skip)]
     pub counts_pods: bool,
     /// Its `unhealthyPodEvictionPolicy` is `AlwaysAllow`.
@@ -160,7 +157,7 @@ impl BudgetView {
         !self.always_allows_unhealthy && self.healthy < self.needed
     }
 
-    /// Allows nothing, however many pods are ready.
+    /// Whether it allows no disruption even with all pods ready.
     pub const fn is_hopeless(&self) -> bool {
         self.allowed <= 0 && self.expected > 0 && self.needed >= self.expected
     }

@@ -1,5 +1,5 @@
-//! Decides like the imperative evictor of Kubernetes 1.38, the responder that comes last for every pod: it asks for the
-//! pod's deletion through the eviction subresource, again and again, later each time.
+//! The logic of the Kubernetes 1.38 imperative evictor, every pod's last responder. It calls the eviction subresource
+//! and retries with exponential backoff.
 
 use std::time::Duration;
 
@@ -11,42 +11,42 @@ use super::seen::Seen;
 use super::write::{Move, Report, Write};
 use crate::core::time::after;
 
-/// It says that it is alive at least this often.
+/// Maximum interval between heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_mins(3);
 
-/// The wait after the first refusal; it doubles with each one.
+/// Backoff after a rejected eviction; doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
 const LONGEST_PAUSE: Duration = Duration::from_mins(10);
 
-/// How long the kubelet and our watch may take to show that an accepted eviction began.
+/// Delay before repeating an accepted eviction that the watch has not shown yet.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The API server's word on one try.
+/// The response of the eviction subresource.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EvictAnswer {
     /// The pod is being deleted.
     Accepted,
-    /// There is no such pod any more.
+    /// The pod no longer exists.
     Gone,
-    /// Not now: a budget, an error. The words are for the report.
+    /// A retryable rejection, by a PDB or an error.
     Refused { message: String, retry_after: Option<Duration> },
-    /// A webhook or a policy does not allow it.
+    /// Denied by an admission webhook or policy.
     Denied { message: String },
 }
 
-/// What the evictor remembers between two tries. A new process begins with nothing and tries at once; the number of tries
-/// goes on from what the last report says.
+/// The evictor's state between attempts. A new process retries at once and continues the attempt count from the last
+/// report.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Evictor {
     next_try: Option<Timestamp>,
-    /// What the last try came to, until the report says it.
+    /// The result of the last attempt, until it has been reported.
     owed: Option<String>,
-    /// The API server has marked the pod for deletion, whatever the watch knows.
+    /// The API server accepted the eviction, even if the watch has not shown it yet.
     pub was_accepted: bool,
 }
 
 impl Evictor {
-    /// The next write, if it is the evictor's turn.
+    /// The next write, if the evictor is active.
     pub fn next(&self, target: &Target, seen: &Seen<'_>) -> Move {
         let turn = seen.evictions.iter().find_map(|eviction| Some((eviction, its_turn(eviction)?)));
         let Some((eviction, entry)) = turn else { return Move::nothing() };
@@ -58,7 +58,7 @@ impl Evictor {
             Move::write(Write::Report { eviction: eviction.into(), report })
         };
         let last_sign = entry.heartbeat_at;
-        let beat_at = last_sign.map_or(seen.now, |last| after(last, HEARTBEAT));
+        let heartbeat_due = last_sign.map_or(seen.now, |last| after(last, HEARTBEAT));
         match seen.pod {
             pod if pod.is_over() => {
                 let now = entry.last_sign().max(Some(seen.now));
@@ -67,11 +67,11 @@ impl Evictor {
             Sighting::Present(pod) if pod.deleting_at.is_some() => {
                 let message = leaving(target, entry);
                 let expected = expected_end(pod, entry, seen.now);
-                let is_news = *message != *entry.message || expected != entry.expected_at;
-                if is_news || beat_at <= seen.now {
+                let has_changed = *message != *entry.message || expected != entry.expected_at;
+                if has_changed || heartbeat_due <= seen.now {
                     return report(message, expected, None);
                 }
-                Move::wait_until(beat_at)
+                Move::wait_until(heartbeat_due)
             }
             Sighting::Gone | Sighting::Present(_) => {
                 if let Some(owed) = &self.owed {
@@ -80,24 +80,24 @@ impl Evictor {
                 if self.next_try.is_none_or(|at| at <= seen.now) {
                     return Move::write(Write::Evict(target.clone()));
                 }
-                if last_sign.is_some() && beat_at <= seen.now {
+                if last_sign.is_some() && heartbeat_due <= seen.now {
                     return report(entry.message.to_string(), None, None);
                 }
-                let wake_at = self.next_try.into_iter().chain(last_sign.map(|_| beat_at)).min();
+                let wake_at = self.next_try.into_iter().chain(last_sign.map(|_| heartbeat_due)).min();
                 Move { write: None, wake_at }
             }
         }
     }
 
-    /// Said is said: another evictor may say something else after that.
+    /// Clears the pending message once it is observed, so that it never overwrites another evictor's later message.
     #[must_use]
     pub fn heard(self, seen: &Seen<'_>) -> Self {
         let entry = seen.evictions.iter().find_map(its_turn);
-        let is_said = |owed: &String| entry.is_some_and(|entry| **owed == *entry.message);
-        Self { owed: self.owed.filter(|owed| !is_said(owed)), ..self }
+        let is_reported = |owed: &String| entry.is_some_and(|entry| **owed == *entry.message);
+        Self { owed: self.owed.filter(|owed| !is_reported(owed)), ..self }
     }
 
-    /// What follows from the answer to a try.
+    /// Handles the response to an eviction attempt.
     #[must_use]
     pub fn answered(self, target: &Target, answer: &EvictAnswer, seen: &Seen<'_>) -> Self {
         let entry = seen.evictions.iter().find_map(its_turn);
@@ -111,7 +111,7 @@ impl Evictor {
                     "\"{pod}\" pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
                 )),
             },
-            // The pod stays: nothing is tried again.
+            // Not retried.
             EvictAnswer::Denied { .. } => self,
             EvictAnswer::Gone => Self { next_try: Some(after(seen.now, Duration::from_secs(1))), ..self },
             EvictAnswer::Refused { message, retry_after } => {
@@ -126,31 +126,31 @@ impl Evictor {
     }
 }
 
-/// How long to wait after so many refusals.
+/// The backoff after `attempts` rejections.
 pub fn pause_after(attempts: u32) -> Duration {
     let doubled = 2_u32.checked_pow(attempts.saturating_sub(1)).and_then(|factor| FIRST_PAUSE.checked_mul(factor));
     doubled.unwrap_or(LONGEST_PAUSE).min(LONGEST_PAUSE)
 }
 
-/// How many tries a report counts: `… (attempts=3): …`.
+/// Parses the attempt count from a status message: `… (attempts=3): …`.
 pub fn attempts(message: &str) -> Option<u32> {
     let (_, rest) = message.split_once("(attempts=")?;
     rest.split(')').next()?.parse().ok()
 }
 
-/// The evictor's entry while it is its turn and it has not said that it is done.
+/// The evictor's status entry while it is active and has not completed.
 fn its_turn(eviction: &EvictionView) -> Option<&ResponderView> {
     let active = eviction.active().filter(|responder| &*responder.name == EVICTOR)?;
     (!eviction.is_final() && active.completed_at.is_none()).then_some(active)
 }
 
-/// Words for a pod on its way out. Who deleted it stays said.
+/// The status message for a terminating pod. It keeps any mention of the eviction subresource.
 fn leaving(target: &Target, entry: &ResponderView) -> String {
     let via = if entry.message.contains("marked for deletion via") { " via the /eviction subresource" } else { "" };
     format!("\"{}\" pod has been marked for deletion{via} and is being terminated gracefully", target.name)
 }
 
-/// The end of the grace period. One that is over is said once and not moved on with the clock.
+/// The end of the grace period. Once that has passed, the reported time no longer changes.
 fn expected_end(pod: &TargetPod, entry: &ResponderView, now: Timestamp) -> Option<Timestamp> {
     let end = pod.deleting_at?;
     if end > now { Some(end) } else { entry.expected_at.or(Some(now)) }

@@ -1,4 +1,4 @@
-//! Name, labels and owners of an `Eviction`, as the evictionrequest-controller gives them.
+//! Name, labels and owner references of an `Eviction`, as the evictionrequest-controller sets them.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ const REQUESTER: &str = "requester";
 const RESPONDER: &str = "responder";
 const BOTH: &str = "requester-responder";
 
-/// The longest name of an object.
+/// Maximum length of an object name.
 const LONGEST_NAME: usize = 253;
 
-/// What a new `Eviction` of this pod looks like.
+/// The metadata of a new `Eviction` for this pod.
 pub fn new_frame(target: &Target, seen: &Seen<'_>) -> Frame {
     Frame {
         name: next_name(&target.name, seen.world),
@@ -24,7 +24,7 @@ pub fn new_frame(target: &Target, seen: &Seen<'_>) -> Frame {
     }
 }
 
-/// What an `Eviction` that is there should look like; `None` when it does.
+/// The desired metadata of an existing `Eviction`; `None` if it is up to date.
 pub fn refreshed(eviction: &EvictionView, seen: &Seen<'_>) -> Option<Frame> {
     let labels = labels(seen, Some(eviction));
     let owners = owners(seen.requests, &eviction.owners);
@@ -37,8 +37,7 @@ pub fn refreshed(eviction: &EvictionView, seen: &Seen<'_>) -> Option<Frame> {
     Some(Frame { name: eviction.name.clone(), target: eviction.target.clone(), labels, owners })
 }
 
-/// A label for everybody who has to do with it. The responders are the pod's own; when the pod is gone, those that the
-/// labels name already stay.
+/// One label per requester and responder. Once the pod is gone, the responders are read from the existing labels.
 fn labels(seen: &Seen<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, String> {
     let responders = match (seen.pod.pod(), eviction) {
         (Some(pod), _) => in_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect(),
@@ -57,7 +56,7 @@ fn labels(seen: &Seen<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, 
     labels
 }
 
-/// Owners are added, never taken away: that is the garbage collector's.
+/// Adds missing owners. Removing them is left to the garbage collector.
 fn owners(requests: &[RequestView], had: &[Owner]) -> Vec<Owner> {
     let mut owners = had.to_vec();
     for request in requests.iter().filter(|request| !request.deleting) {
@@ -68,7 +67,7 @@ fn owners(requests: &[RequestView], had: &[Owner]) -> Vec<Owner> {
     owners
 }
 
-/// `pod-N-POD` with the next number that no `Eviction` of the namespace has, whatever it is about.
+/// `pod-N-POD`, with `N` above that of every `Eviction` of this name pattern in the namespace, whatever its target.
 fn next_name(pod: &str, world: &World) -> Box<str> {
     let name = |number: u64| {
         let whole = format!("pod-{number}-{pod}");

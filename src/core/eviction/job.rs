@@ -1,20 +1,20 @@
-//! What becomes of a Job when pods of it are evicted.
+//! The effect of evictions on a Job's backoff limit.
 
-/// A Job, as far as it counts failures.
+/// The fields of a Job that decide when it fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct JobView {
-    /// So many failed pods does it bear.
+    /// `backoffLimit`, or `backoffLimitPerIndex`.
     pub bears: i64,
     /// Pods that have failed.
     pub failed: i64,
-    /// Each index bears that for itself, and has one pod.
+    /// The limit applies per index, and each index has one pod.
     pub by_index: bool,
-    /// Its `podFailurePolicy` does not count pods that were sent away.
+    /// Its `podFailurePolicy` ignores disruptions.
     pub forgives: bool,
 }
 
 impl JobView {
-    /// An evicted pod counts as failed. One too many, and the Job is over.
+    /// Whether evicting this many pods fails the Job. Each evicted pod counts as a failure.
     pub const fn ends_without(&self, pods: i64) -> bool {
         let pods = if self.by_index && pods > 1 { 1 } else { pods };
         !self.forgives && self.failed + pods > self.bears

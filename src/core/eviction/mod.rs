@@ -1,8 +1,7 @@
-//! Graceful eviction (`lifecycle.k8s.io`): who may do something about a pod that shall leave, in which order, and what
-//! follows from what was seen.
+//! Decision logic for graceful eviction (`lifecycle.k8s.io`).
 //!
-//! [`controller`] decides like the evictionrequest-controller, [`evictor`] like the imperative evictor, [`case`] is one
-//! pod that we want to leave. All of them are told what there is and say the next write. docs/eviction.md has the tables.
+//! [`controller`] implements the evictionrequest-controller, [`evictor`] the imperative evictor and [`case`] the
+//! requester. Each maps the observed state to the next write. docs/eviction.md lists the transitions.
 
 pub mod case;
 pub mod choice;

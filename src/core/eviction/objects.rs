@@ -1,4 +1,4 @@
-//! The objects of `lifecycle.k8s.io` and the pods they are about, as far as the core may know of them.
+//! The core's views of `lifecycle.k8s.io` objects and their target pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,67 +11,67 @@ use super::order::Responder;
 use crate::core::pod::PodUid;
 use crate::core::workload::WorkloadRef;
 
-/// The pod that an eviction is about. The name alone may be another pod's by now.
+/// The target pod of an eviction. The UID is needed because names are reused.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub struct Target {
     pub name: Box<str>,
     pub uid: PodUid,
 }
 
-/// A pod as an eviction sees it.
+/// The pod fields that eviction needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TargetPod {
     pub target: Target,
     /// The resourceVersion.
     pub version: Box<str>,
     pub node: Option<Arc<str>>,
-    /// Its controlling owner.
+    /// UID of its controller.
     pub owner_uid: Option<Arc<str>>,
-    /// `None`: nobody. A Job makes another one only until it is done.
+    /// `None` for bare pods and Job pods, since a Job stops replacing pods when it finishes.
     pub keeper: Option<Keeper>,
-    /// The Job whose work it does.
+    /// Name of the owning Job.
     pub job: Option<Box<str>>,
-    /// Its `emptyDir` volumes: their data goes with it.
+    /// Names of its `emptyDir` volumes.
     pub scratch: Vec<Box<str>>,
-    /// Why the scheduler finds no node for it.
+    /// The scheduler's message if the pod is unschedulable.
     pub unschedulable: Option<Box<str>>,
     pub labels: BTreeMap<String, String>,
     pub ready: bool,
-    /// Set once the phase is `Succeeded` or `Failed`: no container runs any more.
+    /// Set once the phase is `Succeeded` or `Failed`.
     pub ended: Option<Ended>,
-    /// `metadata.deletionTimestamp`: when its grace period is over.
+    /// `metadata.deletionTimestamp`: the end of the grace period.
     pub deleting_at: Option<Timestamp>,
-    /// Somebody holds the object after the end of the pod.
     pub has_finalizers: bool,
     /// `spec.evictionResponders`, without the evictor.
     pub responders: Vec<Responder>,
-    /// `spec.schedulingGroup`: such pods cannot be evicted yet.
+    /// Whether `spec.schedulingGroup` is set. Kubernetes cannot evict such pods yet.
     pub in_group: bool,
 }
 
-/// Who makes another pod when this one is gone.
+/// The controller that replaces an evicted pod.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Keeper {
-    /// For a pod of a Deployment that one, not its `ReplicaSet`: during a rollout the successor belongs to another.
+    /// For a Deployment's pod this is the Deployment, because a rollout creates the replacement in another
+    /// `ReplicaSet`.
     Workload(WorkloadRef),
-    /// The UID of an owner that may or may not say how many pods it wants.
+    /// UID of an owner of an unknown kind.
     Other(Arc<str>),
 }
 
-/// How the containers of a pod ended.
+/// The terminal state of a pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ended {
     /// `Succeeded` or `Failed`.
     pub phase: &'static str,
-    /// When the last container ended; `None` where not all of them say so.
+    /// When the last container terminated; `None` unless every container reports it.
     pub at: Option<Timestamp>,
 }
 
-/// Whether the pod is there.
+/// Whether the target pod exists.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Sighting {
     Present(Box<TargetPod>),
-    /// The API server has no pod of that name, or another one.
+    /// No pod has this name and UID.
     Gone,
 }
 
@@ -83,13 +83,13 @@ impl Sighting {
         }
     }
 
-    /// Nothing of the pod runs any more.
+    /// Whether the pod has terminated or is gone.
     pub fn is_over(&self) -> bool {
         self.pod().is_none_or(|pod| pod.ended.is_some())
     }
 }
 
-/// What a requester wants.
+/// `spec.intent` of an `EvictionRequest`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub enum Intent {
     Eviction,
@@ -113,7 +113,6 @@ pub struct RequestView {
 }
 
 impl RequestView {
-    /// Somebody wants the pod to leave.
     pub fn wants_eviction(&self) -> bool {
         !self.deleting && self.intent == Intent::Eviction
     }
@@ -133,16 +132,16 @@ pub struct EvictionView {
     pub conditions: Conditions,
     /// `status.requesters`, in its order.
     pub requesters: Vec<Requester>,
-    /// `status.targetResponders` with what `status.responders` says of each, in the order of the former.
+    /// `status.targetResponders`, in order, joined with `status.responders`.
     pub responders: Vec<ResponderView>,
-    /// Who wrote whose turn it is, or what the imperative evictor says.
+    /// The field managers that wrote responder states or the evictor's message.
     pub drivers: BTreeSet<Driver>,
 }
 
-/// A field manager that plays the evictionrequest-controller or the imperative evictor, with the time of its last write.
+/// A field manager that acts as the evictionrequest-controller or the evictor, with the time of its last write.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Driver {
-    /// The `Eviction`.
+    /// UID of the `Eviction`.
     pub eviction: Box<str>,
     pub manager: Box<str>,
     pub wrote_at: Option<Timestamp>,
@@ -161,21 +160,21 @@ pub struct Requester {
     pub intent: Intent,
 }
 
-/// Where the turn of a responder stands.
+/// A responder's state in `status.targetResponders`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub enum Turn {
-    /// Not yet, or never.
+    /// Not activated.
     Inactive,
     Active,
-    /// Was silent for too long.
+    /// Missed its heartbeat deadline.
     Interrupted,
-    /// Nobody wanted the eviction any more.
+    /// All requesters withdrew.
     Canceled,
-    /// Said that it is done, which does not mean that the pod is gone.
+    /// Reported completion. The pod may still exist.
     Completed,
 }
 
-/// A responder of an `Eviction` with what it has reported.
+/// A responder of an `Eviction` and its reported status.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResponderView {
@@ -183,18 +182,16 @@ pub struct ResponderView {
     pub priority: i32,
     #[serde(rename = "state")]
     pub turn: Turn,
-    /// When its turn began.
     pub started_at: Option<Timestamp>,
     pub heartbeat_at: Option<Timestamp>,
-    /// When it expects to be done.
+    /// The expected completion time.
     pub expected_at: Option<Timestamp>,
     pub completed_at: Option<Timestamp>,
-    /// In its own words.
     pub message: Box<str>,
 }
 
 impl ResponderView {
-    /// Not asked yet.
+    /// An inactive responder.
     pub fn new(responder: Responder) -> Self {
         Self {
             name: responder.name,
@@ -208,19 +205,19 @@ impl ResponderView {
         }
     }
 
-    /// When it was last heard of.
+    /// The last heartbeat, or else the start time.
     pub fn last_sign(&self) -> Option<Timestamp> {
         self.heartbeat_at.or(self.started_at)
     }
 }
 
 impl EvictionView {
-    /// Nothing of it changes any more but labels and owners.
+    /// Whether the status is final. Only labels and owners can still change.
     pub fn is_final(&self) -> bool {
         self.conditions.is_final()
     }
 
-    /// Whose turn it is.
+    /// The active responder.
     pub fn active(&self) -> Option<&ResponderView> {
         self.responders.iter().find(|responder| responder.turn == Turn::Active)
     }

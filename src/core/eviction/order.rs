@@ -1,16 +1,16 @@
-//! In which order responders get their turn.
+//! The order in which responders are activated.
 
 use std::cmp::Ordering;
 
 use serde::Serialize;
 
-/// The evictor that every pod has: it deletes the pod through the eviction subresource, so that budgets are kept.
+/// Every pod's default responder. It uses the eviction subresource, which respects PDBs.
 pub const EVICTOR: &str = "imperative-eviction.k8s.io/evictor";
 
-/// Its priority. A pod's own responders begin at 1000, so it always comes last.
+/// Below the minimum of 1000 for a pod's own responders, so the evictor is always last.
 pub const EVICTOR_PRIORITY: i32 = 100;
 
-/// Somebody who may do something about the eviction of a pod, as the pod's spec names him.
+/// An entry of `spec.evictionResponders`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Responder {
     /// `example.com/name`.
@@ -18,7 +18,7 @@ pub struct Responder {
     pub priority: i32,
 }
 
-/// The responders of a pod with the evictor, first one first.
+/// A pod's responders and the evictor, in activation order.
 pub fn in_order(own: &[Responder]) -> Vec<Responder> {
     let mut all = own.to_vec();
     if !all.iter().any(|responder| &*responder.name == EVICTOR) {
@@ -28,8 +28,8 @@ pub fn in_order(own: &[Responder]) -> Vec<Responder> {
     all
 }
 
-/// The highest priority first; then by domain, compared label by label from the top; then by what stands behind the slash.
-/// A domain comes before those below it.
+/// Orders by descending priority, then by domain (label by label from the TLD, parents before subdomains), then by the
+/// key after the slash.
 pub fn compare(a: &Responder, b: &Responder) -> Ordering {
     let parts = |responder: &Responder| {
         let (domain, key) = responder.name.split_once('/').unwrap_or((&responder.name, ""));

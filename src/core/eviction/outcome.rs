@@ -1,4 +1,4 @@
-//! How the eviction of the chosen pods ended.
+//! The result of `kapr evict`.
 
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use super::event::Mode;
 use crate::core::exit::Exit;
 use crate::core::pod::PodUid;
 
-/// What became of a pod.
+/// The outcome for one pod.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "outcome", rename_all_fields = "camelCase")]
 pub enum Fate {
-    /// It is gone.
+    /// The pod is gone.
     Evicted,
-    /// Its containers have ended; the object is still there.
+    /// Its containers have terminated, but the object still exists.
     Ended { message: String },
     /// It was evicted and is still terminating.
     Leaving {
@@ -23,7 +23,7 @@ pub enum Fate {
         #[serde(skip_serializing_if = "Option::is_none")]
         deadline: Option<Timestamp>,
     },
-    /// It was not deleted: the eviction was withdrawn.
+    /// The eviction was withdrawn before the pod was deleted.
     Stays { message: String },
     /// It cannot be evicted.
     Refused { message: String },
@@ -48,7 +48,7 @@ impl Fate {
     }
 }
 
-/// Why pods that have not left are not waited for any more.
+/// The reason the command stopped early.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "reason", rename_all_fields = "camelCase")]
 pub enum Stop {
@@ -56,7 +56,7 @@ pub enum Stop {
         signal: i32,
     },
     TimedOut,
-    /// A right is missing, or nobody moves the eviction on.
+    /// A permission is missing, or no controller processes the eviction.
     Refused {
         message: String,
     },
@@ -71,16 +71,16 @@ pub struct EvictResult {
     pub exit_code: u8,
     pub namespace: String,
     pub mode: Mode,
-    /// Why it stopped before the end.
+    /// Set if the command stopped early.
     pub stopped: Option<Stop>,
     pub pods: Vec<PodResult>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub enum Outcome {
-    /// Every pod has left.
+    /// Every pod was evicted.
     Evicted,
-    /// Some pods stay, or are still terminating.
+    /// Some pods were not evicted or are still terminating.
     PartlyEvicted,
     NotEvicted,
 }
@@ -95,7 +95,7 @@ pub struct PodResult {
     pub fate: Fate,
 }
 
-/// The outcome and the exit code of these pods.
+/// The overall outcome and exit code.
 pub fn conclude(pods: &[PodResult], stopped: Option<&Stop>) -> (Outcome, Exit) {
     let left = pods.iter().filter(|pod| pod.fate.is_evicted()).count();
     let outcome = match left {

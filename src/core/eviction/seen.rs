@@ -1,4 +1,4 @@
-//! What was seen of the chosen pods, of their `EvictionRequest`s and of their `Eviction`s.
+//! A cache of the selected pods and their `EvictionRequest`s and `Eviction`s.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,41 +7,40 @@ use jiff::Timestamp;
 use super::objects::{EvictionView, RequestView, Sighting, Target, TargetPod};
 use crate::core::pod::PodUid;
 
-/// Everything that is known, by the UID of the pod.
+/// The observed objects, by target pod UID.
 #[derive(Clone, Debug, Default)]
 pub struct World {
     pods: BTreeMap<PodUid, Known>,
     requests: BTreeMap<PodUid, Vec<RequestView>>,
     evictions: BTreeMap<PodUid, Vec<EvictionView>>,
-    /// UIDs of objects that were deleted: the answer to an earlier write may come after that.
+    /// UIDs of deleted objects, so that a late write response cannot restore them.
     deleted: BTreeSet<Box<str>>,
-    /// UIDs of objects that only the answer to a write has shown: a list that lacks them may be older than they are.
+    /// UIDs known only from write responses. A list that lacks them may predate them.
     unlisted: BTreeSet<Box<str>>,
 }
 
-/// A chosen pod.
 #[derive(Clone, Debug)]
 struct Known {
     sighting: Sighting,
-    /// When nothing of it ran any more.
+    /// When the pod terminated.
     over_at: Option<Timestamp>,
 }
 
-/// What there is for one pod.
+/// The observed state for one pod.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen<'a> {
     pub now: Timestamp,
     pub pod: &'a Sighting,
-    /// When nothing of the pod ran any more; `None` while something does.
+    /// When the pod terminated; `None` while it runs.
     pub over_at: Option<Timestamp>,
     pub requests: &'a [RequestView],
     pub evictions: &'a [EvictionView],
-    /// All of them: names of new ones are numbered.
+    /// The whole cache, needed to number new `Eviction`s.
     pub world: &'a World,
 }
 
 impl World {
-    /// A chosen pod, now or again.
+    /// Adds or updates a pod, ignoring stale versions.
     pub fn see_pod(&mut self, pod: TargetPod, now: Timestamp) {
         let uid = pod.target.uid.clone();
         let known = self.pods.get(&uid);
@@ -57,7 +56,7 @@ impl World {
         self.pods.insert(uid, Known { sighting: Sighting::Present(Box::new(pod)), over_at });
     }
 
-    /// The API server has no such pod any more.
+    /// Marks a pod as gone.
     pub fn lose_pod(&mut self, uid: &PodUid, now: Timestamp) {
         let known = self.pods.get(uid);
         let over_at = known.and_then(|known| known.over_at).or_else(|| {
@@ -67,7 +66,7 @@ impl World {
         self.pods.insert(uid.clone(), Known { sighting: Sighting::Gone, over_at });
     }
 
-    /// The answer to a write of ours.
+    /// Stores a request from a write response.
     pub fn wrote_request(&mut self, request: RequestView) {
         let uid = request.uid.clone();
         let is_new = !self.requests().any(|known| known.uid == uid);
@@ -77,7 +76,7 @@ impl World {
         }
     }
 
-    /// The answer to a write of ours.
+    /// Stores an `Eviction` from a write response.
     pub fn wrote_eviction(&mut self, eviction: EvictionView) {
         let uid = eviction.uid.clone();
         let is_new = !self.evictions().any(|known| known.uid == uid);
@@ -103,21 +102,21 @@ impl World {
         }
     }
 
-    /// An `EvictionRequest` or an `Eviction` was deleted. Returns whom it was about, if it was known.
+    /// Removes a deleted `EvictionRequest` or `Eviction`. Returns its target pod's UID if it was cached.
     pub fn lose_object(&mut self, uid: &str) -> Option<PodUid> {
         self.deleted.insert(uid.into());
         self.drop_object(uid)
     }
 
-    /// Whether the deletion of this object was seen.
+    /// Whether this object's deletion was observed.
     pub(super) fn was_deleted(&self, uid: &str) -> bool {
         self.deleted.contains(uid)
     }
 
-    /// It is not in a list.
+    /// Handles a cached object that a list lacks.
     fn miss_object(&mut self, uid: &str) {
         if self.unlisted.contains(uid) {
-            // If it is younger than the list, the watch brings it.
+            // If it is newer than the list, the watch delivers it again.
             self.drop_object(uid);
         } else {
             self.lose_object(uid);
@@ -133,7 +132,7 @@ impl World {
         Some(pod)
     }
 
-    /// A complete list: what is not in it is gone.
+    /// Replaces the requests with a full list.
     pub fn list_requests(&mut self, requests: Vec<RequestView>) {
         let there = requests.iter().map(|request| request.uid.clone()).collect::<BTreeSet<_>>();
         let known = self.requests.values().flatten().map(|request| request.uid.clone());
@@ -146,7 +145,7 @@ impl World {
         }
     }
 
-    /// A complete list: what is not in it is gone.
+    /// Replaces the `Eviction`s with a full list.
     pub fn list_evictions(&mut self, evictions: Vec<EvictionView>) {
         let there = evictions.iter().map(|eviction| eviction.uid.clone()).collect::<BTreeSet<_>>();
         let known = self.evictions.values().flatten().map(|eviction| eviction.uid.clone());
@@ -159,7 +158,7 @@ impl World {
         }
     }
 
-    /// How many objects were deleted: what is made after that is another one, whatever its name.
+    /// The number of deleted objects. Used to give a recreated object a new UID.
     pub(super) fn deletions(&self) -> usize {
         self.deleted.len()
     }
@@ -185,7 +184,7 @@ impl World {
     }
 }
 
-/// Puts an object into its list unless the list has a newer version of it.
+/// Inserts or replaces an object, unless a newer version is cached.
 fn keep<T>(list: &mut Vec<T>, object: T, key: impl Fn(&T) -> (&Box<str>, &Box<str>)) {
     let place = list.iter().position(|known| key(known).0 == key(&object).0);
     match place {
@@ -195,7 +194,7 @@ fn keep<T>(list: &mut Vec<T>, object: T, key: impl Fn(&T) -> (&Box<str>, &Box<st
     }
 }
 
-/// Both versions of one object. Numbers on every server that has these kinds.
+/// Compares resourceVersions of one object. They are numeric on every server that serves these kinds.
 fn is_older(version: &str, than: &str) -> bool {
     match (version.parse::<u64>(), than.parse::<u64>()) {
         (Ok(version), Ok(than)) => version < than,
@@ -203,8 +202,7 @@ fn is_older(version: &str, than: &str) -> bool {
     }
 }
 
-/// When the last container ended or the grace period was over, whichever is later; now, where that is not known or still
-/// to come.
+/// The later of the last container's exit and the end of the grace period; `now` if that is unknown or in the future.
 fn ended_at(pod: &TargetPod, containers: Option<Timestamp>, now: Timestamp) -> Timestamp {
     let latest = containers.into_iter().chain(pod.deleting_at).max();
     latest.filter(|at| *at <= now).unwrap_or(now)

@@ -1,4 +1,4 @@
-//! Where the eviction of a pod stands, as it is shown: the same whoever moves it on.
+//! The displayed status of a pod's eviction, which is the same in every mode.
 
 use jiff::Timestamp;
 
@@ -12,19 +12,19 @@ use super::outcome::Fate;
 use super::seen::Seen;
 use crate::core::time::after;
 
-/// Refusals of the API server, as the evictor's report counts them.
+/// Rejected eviction attempts, parsed from the evictor's status message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tries {
     pub count: u32,
     pub message: Box<str>,
-    /// When the first one was seen.
+    /// When the first rejection was observed.
     since: Timestamp,
-    /// When the count last changed: heartbeats in between tell nothing about tries.
+    /// When the count last changed. Heartbeats do not update it.
     last: Timestamp,
 }
 
 impl Tries {
-    /// What is known after another look. An evictor may lose its message for a moment, which means nothing.
+    /// Updates the count from the observed state. A briefly empty evictor message does not reset it.
     pub fn of(before: Option<Self>, seen: &Seen<'_>) -> Option<Self> {
         let entry = evictor(seen)?;
         let Some(count) = attempts(&entry.message) else { return before.filter(|_| entry.message.is_empty()) };
@@ -36,18 +36,18 @@ impl Tries {
     }
 }
 
-/// The evictor's entry while it is its turn.
+/// The evictor's status entry while it is active.
 fn evictor<'a>(seen: &Seen<'a>) -> Option<&'a ResponderView> {
     let open = seen.evictions.iter().filter(|eviction| !eviction.is_final());
     open.filter_map(EvictionView::active).find(|responder| &*responder.name == EVICTOR)
 }
 
-/// The pod as it is shown. `since` is when its present state began; the caller keeps it while the state stays.
+/// The pod's status event. `since` is carried over from `last` while the state is unchanged.
 pub fn picture(case: &Case, seen: &Seen<'_>, budgets: &[BudgetView], last: Option<&PodEvent>) -> PodEvent {
     let state = state(case, seen);
     let since = last.filter(|last| last.state == state).map_or(seen.now, |last| last.since);
     let eviction = controller::relevant(seen.evictions);
-    // Once it is over its objects are collected; what they said stays.
+    // Keep the last responder status after the objects are garbage collected.
     let responders = match (eviction, last) {
         (None, Some(last)) if case.is_over() => last.responders.clone(),
         (eviction, _) => eviction.map(|eviction| eviction.responders.clone()).unwrap_or_default(),

@@ -1,5 +1,5 @@
-//! Evictions that no server keeps: on a cluster without the lifecycle API the same machines work on objects that exist in
-//! this process only, so that the order, the waits and the view are the same.
+//! In-memory eviction objects for clusters without the lifecycle API. The same state machines run on them, so ordering,
+//! backoff and output are the same in every mode.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::order::Responder;
 use super::seen::World;
 use super::write::{Frame, Handle, NewRequest, Progress, Report, Write};
 
-/// Makes the write happen here. `false`: it is one for the API server.
+/// Applies the write to the cache. Returns `false` if it must go to the API server instead.
 pub fn apply(world: &mut World, write: &Write, now: Timestamp) -> bool {
     match write {
         Write::Evict(_) => return false,
@@ -57,7 +57,7 @@ pub fn apply(world: &mut World, write: &Write, now: Timestamp) -> bool {
     true
 }
 
-/// A name may be used again once its object is deleted.
+/// A UID that is unique even if the name is reused after a deletion.
 fn new_uid(name: &str, world: &World) -> Box<str> {
     format!("{name}-{}", world.deletions()).into()
 }

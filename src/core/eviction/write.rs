@@ -1,4 +1,4 @@
-//! What may be written about an eviction, one value for each request. Who is allowed to write it is not decided here.
+//! The API writes of an eviction, as data.
 
 use std::collections::BTreeMap;
 
@@ -12,31 +12,30 @@ use super::objects::{EvictionView, Intent, Owner, RequestView, Requester, Target
 pub enum Write {
     /// As requester: a new `EvictionRequest`.
     Request(NewRequest),
-    /// As requester: change what is wanted.
+    /// As requester: set the intent.
     Intend { request: Handle, intent: Intent },
-    /// As requester: delete the `EvictionRequest`; the garbage collector takes the `Eviction` once it has no owner.
+    /// As requester: delete the `EvictionRequest`. The `Eviction` is garbage collected with its last owner.
     Forget { request: Handle },
-    /// As evictionrequest-controller: make an `Eviction`.
+    /// As evictionrequest-controller: create an `Eviction`.
     Create(Frame),
-    /// As evictionrequest-controller: labels and owners of an `Eviction` that is there.
+    /// As evictionrequest-controller: update an `Eviction`'s labels and owners.
     Refresh { eviction: Handle, frame: Frame },
-    /// As evictionrequest-controller: whose turn it is, and what has become of the pod.
+    /// As evictionrequest-controller: update an `Eviction`'s responder states and conditions.
     Progress { eviction: Handle, progress: Progress },
-    /// As evictionrequest-controller: tell a requester.
+    /// As evictionrequest-controller: update a request's status.
     Answer { request: Handle, observed_generation: i64, conditions: Conditions },
-    /// As imperative evictor: ask for the pod's deletion through the eviction subresource.
+    /// As imperative evictor: call the eviction subresource.
     Evict(Target),
-    /// As responder: what it says of itself.
+    /// As responder: update its own status entry.
     Report { eviction: Handle, report: Report },
 }
 
-/// An object that is there: its name, and the UID that keeps another one of that name safe.
+/// A reference to an existing object. The UID protects another object with the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Handle {
     pub name: Box<str>,
     pub uid: Box<str>,
-    /// The version that the write builds on: it fails if anybody has written since. Such a write may take over fields that
-    /// another field manager left behind; one without a version may not.
+    /// The resourceVersion precondition. Only a write that has one may force field ownership conflicts.
     pub version: Option<Box<str>>,
 }
 
@@ -60,24 +59,23 @@ pub struct NewRequest {
     pub requester: Box<str>,
 }
 
-/// What an `Eviction` has besides its status.
+/// The metadata and target of an `Eviction`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Frame {
     pub name: Box<str>,
     pub target: Target,
-    /// Only the labels that the controller is responsible for.
+    /// Only the labels that the controller owns.
     pub labels: BTreeMap<String, String>,
     pub owners: Vec<Owner>,
 }
 
-/// The part of an `Eviction`'s status that belongs to the controller, always all of it: a field that is left out of a
-/// server-side apply is taken away.
+/// All status fields of an `Eviction` that the controller owns. Server-side apply removes omitted fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
     pub observed_generation: i64,
     pub conditions: Conditions,
     pub requesters: Vec<Requester>,
-    /// First one first; empty when the pod was gone before anybody was asked.
+    /// In activation order; empty if the pod was gone before any responder started.
     pub turns: Vec<TurnOf>,
 }
 
@@ -89,21 +87,21 @@ pub struct TurnOf {
     pub started_at: Option<Timestamp>,
 }
 
-/// A responder's own entry, always all of it.
+/// A responder's complete status entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Report {
     /// The responder.
     pub name: Box<str>,
-    /// Belongs to the controller; the imperative evictor repeats it, others leave it out.
+    /// Owned by the controller. The imperative evictor repeats it; other responders omit it.
     pub started_at: Option<Timestamp>,
     pub heartbeat_at: Option<Timestamp>,
     pub expected_at: Option<Timestamp>,
     pub completed_at: Option<Timestamp>,
-    /// At most 4000 characters: more is refused.
+    /// At most 4000 characters.
     pub message: String,
 }
 
-/// What a machine wants next, and when to ask it again although nothing was heard.
+/// The next write of a state machine, and when to requeue it if no event arrives.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Move {
     pub write: Option<Write>,
@@ -123,7 +121,7 @@ impl Move {
         Self { write: None, wake_at: None }
     }
 
-    /// This one if it writes, else the other one; woken by whichever comes first.
+    /// This action if it has a write, otherwise `other` with the earlier requeue time.
     pub fn or(self, other: impl FnOnce() -> Self) -> Self {
         if self.write.is_some() {
             return self;

@@ -1,4 +1,4 @@
-//! One pod in the loop: its case, whether a write is on its way, and when to look again.
+//! Per-pod state of the eviction loop: the in-flight write, backoff and requeue time.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::core::eviction::seen::Seen;
 use crate::core::eviction::write::{Handle, Write};
 use crate::core::time::after;
 
-/// Waits after a write that did not get through: a hurried loop helps nobody.
+/// Backoff after a failed write.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
@@ -19,30 +19,30 @@ const MOST_TRIES: u32 = 5;
 
 pub(super) struct Lane {
     pub case: Case,
-    /// A write is on its way.
+    /// A write is in flight.
     pub busy: bool,
-    /// Something was seen since the last look.
+    /// An event arrived since the last reconcile.
     pub stale: bool,
-    /// When to look although nothing was seen.
+    /// When to reconcile if no event arrives.
     pub wake_at: Option<Timestamp>,
-    /// No write before that.
+    /// End of the write backoff.
     rest_until: Option<Timestamp>,
     failures: u32,
-    /// Since when the API server does not let us write.
+    /// When writes started failing with 403.
     pub forbidden_since: Option<Timestamp>,
-    /// Since when the controllers have left something undone.
+    /// When the controllers stopped making progress.
     pub neglected_since: Option<Timestamp>,
     pub budgets: Vec<BudgetView>,
-    /// When they were asked for.
+    /// When the PDBs were last requested.
     pub asked_at: Option<Timestamp>,
     pub last: Option<PodEvent>,
 }
 
-/// Controllers that have worked on a pod are there, and may be slow: they get so much more time.
+/// Extra time for controllers that have already written to this pod's `Eviction`: they exist, but may be slow.
 const SLOW: Duration = Duration::from_secs(25);
 
 impl Lane {
-    /// Remembers since when the controllers leave something undone.
+    /// Tracks how long the controllers have left work pending.
     pub fn note_neglect(&mut self, neglected: bool, seen: &Seen<'_>) {
         let from = if others(seen).is_empty() { seen.now } else { after(seen.now, SLOW) };
         self.neglected_since = neglected.then(|| self.neglected_since.unwrap_or(from));
@@ -64,23 +64,23 @@ impl Lane {
         }
     }
 
-    /// Whether the core should be asked now.
+    /// Whether to reconcile now.
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
         let rests = self.rest_until.is_some_and(|until| now < until);
         !self.busy && !rests && (self.stale || self.wake_at.is_some_and(|at| at <= now))
     }
 
-    /// Nothing more is to be written for it. What is owed to others is tried a few times.
+    /// Whether no writes remain. Cleanup writes are retried a limited number of times.
     pub(super) fn is_finished(&self) -> bool {
         self.case.is_over() && !self.busy && (!self.stale || self.failures > MOST_TRIES)
     }
 
-    /// Nothing of the pod runs any more, and that was said.
+    /// Whether the pod's eviction has completed.
     pub(super) fn has_left(&self) -> bool {
         matches!(&self.case.wish, Wish::Over(fate) if fate.is_evicted())
     }
 
-    /// The next moment at which time alone changes something.
+    /// The next requeue time.
     pub(super) fn next_look(&self) -> Option<Timestamp> {
         if self.busy {
             return None;
@@ -97,7 +97,7 @@ impl Lane {
         (self.failures, self.rest_until, self.forbidden_since) = (0, None, None);
     }
 
-    /// The next write waits, longer each time.
+    /// Backs off exponentially.
     pub(super) fn rest(&mut self, now: Timestamp) {
         let pause = FIRST_PAUSE.saturating_mul(1 << self.failures.min(6)).min(LONGEST_PAUSE);
         self.failures += 1;
@@ -105,12 +105,12 @@ impl Lane {
         self.stale = true;
     }
 
-    /// What became of the pod, or why that is not known.
+    /// The pod's outcome, including for an unfinished eviction.
     pub(super) fn result(&self, namespace: &str, mode: Mode) -> PodResult {
         let fate = match &self.case.wish {
             Wish::Over(fate) => fate.clone(),
             Wish::Queued | Wish::Leave => Fate::Stays { message: "it was not its turn yet".to_owned() },
-            // Nothing was asked for yet.
+            // No request was created.
             Wish::Stay { why, .. } if self.last.is_none() => Fate::Stays { message: why.clone() },
             Wish::Stay { .. } => {
                 let request = &self.case.request;
@@ -126,7 +126,7 @@ impl Lane {
     }
 }
 
-/// The object that a write is about, if it is there already.
+/// The existing object that a write modifies.
 pub(super) const fn object(write: &Write) -> Option<&Handle> {
     match write {
         Write::Intend { request: object, .. }

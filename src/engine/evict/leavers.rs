@@ -1,4 +1,4 @@
-//! Evictions beside a run: begun one by one, each with its responders and budgets, and withdrawn when the run is over.
+//! Background evictions for a rollout: one task per pod, withdrawn when the run ends.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::core::eviction::objects::Target;
 use crate::core::eviction::outcome::Stop;
 use crate::engine::drive::Evicts;
 
-/// Between two questions whether the cluster has the lifecycle API.
+/// Retry interval for discovering the lifecycle API.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 
-/// Takes what happens to the pods.
+/// Receives eviction events.
 pub type Tell = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
 
-/// Makes pods leave for a run.
+/// The eviction tasks of a run.
 pub struct Leavers<L> {
     pub lifecycle: L,
     pub clock: Arc<dyn Clock>,
@@ -37,7 +37,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> Evicts for Leavers<L> {
         let (lifecycle, clock, tell) = (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.tell));
         let (namespace, operator) = (self.namespace.clone(), self.operator.clone());
         let task = tokio::spawn(async move {
-            // A guess could pass over those who have to do something before the pod goes.
+            // Never assume that the API is absent: that would skip the pod's responders.
             let is_served = loop {
                 if let Ok(is_served) = lifecycle.is_served().await {
                     break is_served;
@@ -46,7 +46,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> Evicts for Leavers<L> {
             };
             let intention = Intention {
                 targets: vec![target],
-                // Whether this process may drive shows when nobody else does.
+                // Permission to drive is only tested if no controller responds.
                 mode: if is_served { Mode::Request } else { Mode::Api },
                 fallback: Ok(()),
                 max_unavailable: None,
@@ -61,7 +61,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> Evicts for Leavers<L> {
 
     fn withdraw(&self) {
         for (stop, _) in &*self.tasks.lock().unwrap_or_else(PoisonError::into_inner) {
-            // One that is over listens no more.
+            // Fails if the task has finished.
             let _ = stop.send(Stop::Interrupted { signal: 15 });
         }
     }
@@ -71,7 +71,7 @@ impl<L> Leavers<L>
 where
     Self: Evicts,
 {
-    /// Withdraws what has not happened yet, and waits until that was said.
+    /// Withdraws pending evictions and waits for their tasks.
     pub async fn finish(&self) {
         self.withdraw();
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));

@@ -1,5 +1,5 @@
-//! Evicting the chosen pods: watches what there is, asks the core for the next write of each pod, carries it out, tells
-//! what changed. One write of a pod at a time. Knows no rule of eviction.
+//! The eviction engine: watches the cluster, performs the writes that `core::eviction` decides, and emits events. At
+//! most one write per pod is in flight.
 
 mod lane;
 mod leavers;
@@ -19,33 +19,33 @@ use crate::core::eviction::event::{Event, Mode};
 use crate::core::eviction::objects::Target;
 use crate::core::eviction::outcome::Stop;
 
-/// Where the events go.
+/// Receives eviction events.
 pub type Report<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
 
-/// How long the cluster's controllers may leave something undone until we say that there are none.
+/// How long the controllers may leave work pending before they are assumed absent.
 pub const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Who evicts, through which port.
+/// Runs evictions in one namespace.
 pub struct Operator<'a, L> {
     pub lifecycle: &'a L,
     pub clock: &'a dyn Clock,
     pub namespace: String,
     /// `user@host`.
     pub operator: String,
-    /// The kubeconfig context, for people.
+    /// The kubeconfig context, for display.
     pub context: Option<String>,
 }
 
-/// What is to be done.
+/// The pods to evict, and how.
 pub struct Intention {
-    /// In the order in which they are asked to leave.
+    /// In eviction order.
     pub targets: Vec<Target>,
     pub mode: Mode,
-    /// Where nobody answers in `Mode::Request`: drive, or the sentence that says why not.
+    /// `Ok` to fall back to drive mode if no controller responds in `Mode::Request`; otherwise the reason not to.
     pub fallback: Result<(), String>,
-    /// So many pods may be away at a time; `None`: somebody else counts them.
+    /// `None` if the caller limits unavailability itself.
     pub max_unavailable: Option<usize>,
     pub deadline: Option<Instant>,
-    /// Signals.
+    /// Stop requests, such as signals.
     pub stops: mpsc::UnboundedReceiver<Stop>,
 }

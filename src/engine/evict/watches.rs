@@ -1,4 +1,4 @@
-//! What is waited for while pods leave.
+//! The watches of an eviction.
 
 use futures::stream::{BoxStream, StreamExt, pending};
 
@@ -8,11 +8,12 @@ use crate::core::eviction::event::Mode;
 use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
 
 pub(super) struct Watches {
-    /// All of the namespace, since successors may have any labels; where nobody counts them, only the chosen pod.
+    /// All pods in the namespace, since replacements may have any labels. Only the target if availability is not
+    /// tracked.
     pub pods: BoxStream<'static, Change<TargetPod>>,
     pub requests: BoxStream<'static, Change<RequestView>>,
     pub evictions: BoxStream<'static, Change<EvictionView>>,
-    /// First lists that have not come yet, in this order: nothing is written before all of them are known.
+    /// Which of the three initial lists are outstanding. Nothing is written until all have arrived.
     pub missing: [bool; 3],
 }
 

@@ -1,4 +1,4 @@
-//! The loop: see, step, write, see.
+//! The eviction reconcile loop.
 
 mod questions;
 
@@ -31,10 +31,10 @@ use crate::core::rollout::event::Level;
 use crate::core::time::{after, elapsed};
 use crate::engine::until;
 
-/// A refusal to let us read counts when it has held for this long: an API server that has just started refuses everybody.
+/// How long a 403 must persist to count. A freshly started API server rejects every request.
 const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
 
-/// How long a withdrawal may take altogether, whatever does not answer.
+/// Overall timeout for a withdrawal.
 const LAST_WORDS: Duration = Duration::from_secs(20);
 
 struct Loop<'a, L> {
@@ -45,7 +45,7 @@ struct Loop<'a, L> {
     lanes: BTreeMap<PodUid, Lane>,
     crowd: Crowd,
     answers: FuturesUnordered<BoxFuture<'a, Answer>>,
-    /// When budgets are asked for again.
+    /// When to refresh PDBs next.
     budgets_due: Option<Timestamp>,
     workloads: Workloads,
     forbidden_since: Option<Timestamp>,
@@ -54,7 +54,7 @@ struct Loop<'a, L> {
 }
 
 impl<L: Lifecycle + Sync> Operator<'_, L> {
-    /// Works until every pod has left, or the wish was taken back.
+    /// Runs until every pod is evicted or its eviction is withdrawn.
     pub async fn evict(&self, intention: Intention, report: Report<'_>) -> EvictResult {
         let Intention { targets, mode, max_unavailable, .. } = &intention;
         let mut watches = Watches::open(self.lifecycle, &self.namespace, &intention);
@@ -93,11 +93,11 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
     async fn run(&mut self, watches: &mut Watches) {
         loop {
             let now = self.by.clock.now();
-            let knows_all = watches.missing.iter().all(|missing| !missing);
-            if knows_all {
+            let synced = watches.missing.iter().all(|missing| !missing);
+            if synced {
                 self.look(now);
             }
-            if self.is_done(now, knows_all) {
+            if self.is_done(now, synced) {
                 return;
             }
             let wake = self.next_look(now).map(|wait| Instant::now() + wait);
@@ -131,22 +131,22 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         self.tell(&Event::Notice { level, message });
     }
 
-    fn is_done(&self, now: Timestamp, knows_all: bool) -> bool {
+    fn is_done(&self, now: Timestamp, synced: bool) -> bool {
         let all_over = self.lanes.values().all(Lane::is_finished);
-        // Nothing was written before everything was known.
-        let never_began = self.stopped.is_some() && !knows_all;
+        // Nothing is written before the caches sync, so there is nothing to withdraw.
+        let not_started = self.stopped.is_some() && !synced;
         let gave_up = self.stopped.as_ref().is_some_and(|(_, since)| elapsed(*since, now) >= LAST_WORDS);
-        (knows_all && all_over) || never_began || gave_up
+        (synced && all_over) || not_started || gave_up
     }
 
-    /// When time alone changes something.
+    /// The delay until the next timer fires.
     fn next_look(&self, now: Timestamp) -> Option<Duration> {
         let lanes = self.lanes.values().filter_map(Lane::next_look);
         let stopped = self.stopped.as_ref().map(|(_, since)| after(*since, LAST_WORDS));
-        // Once it was stopped nobody is waited for any more but those who have to be told.
-        let goes_on = self.stopped.is_none();
-        let forbidden = self.forbidden_since.filter(|_| goes_on).map(|since| after(since, REFUSAL_HOLDS));
-        let neglected = self.lanes.values().filter(|_| goes_on).filter_map(|lane| lane.neglected_since);
+        // After a stop, only the withdrawal's timers matter.
+        let is_running = self.stopped.is_none();
+        let forbidden = self.forbidden_since.filter(|_| is_running).map(|since| after(since, REFUSAL_HOLDS));
+        let neglected = self.lanes.values().filter(|_| is_running).filter_map(|lane| lane.neglected_since);
         let neglected = neglected.map(|since| after(since, PATIENCE));
         let next = neglected
             .chain(lanes)
@@ -155,7 +155,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             .chain(forbidden)
             .chain(stopped)
             .min()?;
-        // Never at once: what is due now was looked at.
+        // Anything due now was just reconciled, so do not spin.
         Some(elapsed(now, next).max(Duration::from_millis(10)))
     }
 
@@ -173,7 +173,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         self.stopped = Some((stop, now));
     }
 
-    /// Looks at every pod of which something is new.
+    /// Reconciles every pod that is due.
     fn look(&mut self, now: Timestamp) {
         if let Some(since) = self.forbidden_since
             && elapsed(since, now) >= REFUSAL_HOLDS
@@ -184,7 +184,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         self.check_controllers(now);
         self.begin_next();
         self.step_due(now);
-        // A pod that was over without a write has freed its place, and nothing else would wake the next one.
+        // A pod that finished without a write frees a slot, and no event would start the next one.
         while self.begin_next() {
             self.step_due(now);
         }
@@ -192,7 +192,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         self.ask_workloads(now);
     }
 
-    /// The pods in the order in which they are asked to leave.
+    /// The pods in eviction order.
     fn order(&self) -> impl Iterator<Item = &PodUid> {
         self.intention.targets.iter().map(|target| &target.uid)
     }
@@ -204,24 +204,24 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         }
     }
 
-    /// Asks as many pods to leave as may be away. `false`: none was added.
+    /// Starts as many evictions as `--max-unavailable` allows. Returns whether any started.
     fn begin_next(&mut self) -> bool {
         if self.stopped.is_some() || !self.knows_workloads() {
             return false;
         }
-        // The crowd may hear later that a pod has left: it is missed all the same.
-        let is_away = |uid: &PodUid, lane: &Lane| lane.case.is_leaving() || lane.has_left() && self.crowd.is_ready(uid);
-        let leaving = self.lanes.iter().filter(|(uid, lane)| is_away(uid, lane)).map(|(uid, _)| uid);
+        // An evicted pod counts as unavailable even if the availability tracker has not seen that yet.
+        let is_unavailable = |uid: &PodUid, lane: &Lane| lane.case.is_leaving() || lane.has_left() && self.crowd.is_ready(uid);
+        let leaving = self.lanes.iter().filter(|(uid, lane)| is_unavailable(uid, lane)).map(|(uid, _)| uid);
         let (mut away, mut has_begun, now) = (self.crowd.away(leaving), false, self.by.clock.now());
         let is_queued = |uid: &&PodUid| self.lanes.get(uid).is_some_and(|lane| lane.case.wish == Wish::Queued);
         let queued = self.order().filter(is_queued).map(|uid| (self.was_asked(uid, now), uid.clone()));
         let mut queued = queued.collect::<Vec<_>>();
-        // Those that an earlier process has asked go first.
+        // Resume the evictions of an earlier process first.
         queued.sort_by_key(|(was_asked, _)| !was_asked);
         for (was_asked, uid) in queued {
             let Some(lane) = self.lanes.get_mut(&uid) else { continue };
             let seen = self.world.of(&lane.case.target, now);
-            // One that is gone takes no place. Where controllers are at work, one that was asked before is on its way.
+            // A terminated pod needs no slot, nor does one that the controllers are already evicting.
             let is_placed = seen.pod.is_over() || was_asked && self.intention.mode == Mode::Request;
             let takes_place = self.crowd.takes_place(&uid);
             if !is_placed && !self.intention.max_unavailable.is_none_or(|most| away.allows(takes_place, most)) {
@@ -237,14 +237,14 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         has_begun
     }
 
-    /// Our request for this pod is there already.
+    /// Whether our request for this pod already exists.
     fn was_asked(&self, uid: &PodUid, now: Timestamp) -> bool {
         let Some(Lane { case, .. }) = self.lanes.get(uid) else { return false };
         let mut requests = self.world.of(&case.target, now).requests.iter();
         requests.any(|request| request.name == case.request && request.wants_eviction())
     }
 
-    /// One pod: what comes next for it, and what is to be told.
+    /// Reconciles one pod and emits its status.
     fn step(&mut self, uid: &PodUid, now: Timestamp) {
         loop {
             let Some(lane) = self.lanes.get_mut(uid) else { return };
@@ -290,7 +290,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         (lane.busy, lane.stale) = (false, true);
         let same = |version: &str| object(write).is_some_and(|base| base.version.as_deref() == Some(version));
         match written {
-            // A write that changed nothing would be asked for again at once.
+            // Back off after a no-op write, which would otherwise repeat at once.
             Written::Request(request) if same(&request.version) => lane.rest(now),
             Written::Eviction(eviction) if same(&eviction.version) => lane.rest(now),
             Written::Request(request) => {
@@ -307,7 +307,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
                     self.world.lose_object(&object.uid);
                 }
             }
-            // The watch brings what the others wrote.
+            // The watch will deliver the conflicting write.
             Written::Stale { .. } | Written::Taken { .. } => lane.rest(now),
             Written::Evicted(answer) => {
                 let seen = self.world.of(&lane.case.target, now);
@@ -318,13 +318,13 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             }
             Written::Refused { message, meaning: Meaning::NoRight } => {
                 lane.rest(now);
-                // An API server that has just started refuses everybody.
+                // A freshly started API server rejects every request.
                 let lasts = elapsed(*lane.forbidden_since.get_or_insert(now), now) >= REFUSAL_HOLDS;
                 if lasts && self.stopped.is_none() {
                     self.stop(Stop::Refused { message });
                 }
             }
-            // Of two who drive the later one is told that its write makes no sense any more.
+            // With two concurrent drivers, the slower one's write is rejected as invalid.
             Written::Lost { message } | Written::Refused { message, .. } => {
                 lane.rest(now);
                 self.notice(Level::Warning, message);
@@ -364,7 +364,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
     fn see_pod(&mut self, mut pod: TargetPod, now: Timestamp) {
         let Some(lane) = self.lanes.get_mut(&pod.target.uid) else { return };
         if self.intention.mode == Mode::Api {
-            // Nobody would hear them.
+            // Responders are not invoked in this mode.
             pod.responders.clear();
         }
         self.world.see_pod(pod, now);
@@ -410,7 +410,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         }
     }
 
-    /// Somebody who drives is there: the cluster's own controllers, or another driver.
+    /// Switches to request mode because the cluster's controllers or another driver took over.
     fn yield_to(&mut self, other: &str) {
         self.intention.mode = Mode::Request;
         for lane in self.lanes.values_mut() {
@@ -421,7 +421,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         self.tell(&Event::Mode { mode: Mode::Request, message });
     }
 
-    /// Notices that nobody moves the evictions on.
+    /// Falls back to drive mode, or stops, if no controller responds.
     fn check_controllers(&mut self, now: Timestamp) {
         let neglected = self.lanes.values().filter_map(|lane| lane.neglected_since).min();
         if self.intention.mode != Mode::Request || neglected.is_none_or(|since| elapsed(since, now) < PATIENCE) {
@@ -433,7 +433,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
                 self.intention.mode = Mode::Drive;
                 for lane in self.lanes.values_mut() {
                     let seen = self.world.of(&lane.case.target, now);
-                    // Nobody was at work on them: they go one after the other.
+                    // No controller started these evictions, so requeue them under `--max-unavailable`.
                     lane.case = lane.case.clone().wait_again(&seen).drive(&seen);
                     (lane.stale, lane.neglected_since) = (true, None);
                 }

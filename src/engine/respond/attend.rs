@@ -1,4 +1,4 @@
-//! One turn of ours from its beginning to its end: asks the core what to do next, does it, tells the core what came of it.
+//! The loop for one responder task: performs the actions that the core decides and feeds back the results.
 
 use std::time::Duration;
 
@@ -17,33 +17,33 @@ use crate::core::rollout::event::Level;
 use crate::core::time::elapsed;
 use crate::hook::{Ended, Hook, Job, Line};
 
-/// Between two tries to read the pod.
+/// Retry interval for reading the pod.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 
-/// A turn of ours, and who attends to it.
+/// Runs one responder task.
 pub(super) struct Post<'a, A, L, H> {
     pub by: &'a Responder<'a, A, L, H>,
     pub tell: Tell<'a>,
     pub assignment: Assignment,
 }
 
-/// How a turn ended.
+/// The result of a responder task.
 pub(super) struct Attended {
     pub uid: Box<str>,
-    /// `None`: the pod is not ours.
+    /// `None` if there was nothing to do, for example because the selector does not match.
     pub state: Option<DutyState>,
     /// `NAMESPACE/NAME` of the pod.
     pub place: String,
 }
 
-/// Work that runs.
+/// A running hook.
 struct Running<F> {
     work: std::pin::Pin<Box<F>>,
     lines: mpsc::UnboundedReceiver<Line>,
     stop: Option<oneshot::Sender<()>>,
 }
 
-/// Something that happened while nothing was to be done.
+/// What ended a wait.
 enum Heard {
     Line(Line),
     Ended(Ended),
@@ -60,7 +60,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
         Attended { uid: eviction.uid.clone(), state, place: format!("{namespace}/{}", eviction.target.name) }
     }
 
-    /// The pod, if it is one of ours. A pod that is gone is nobody's: there is nothing to do about it.
+    /// The target pod, if it still exists and matches the selector.
     async fn pod(&self, closing: &mut watch::Receiver<Closing>) -> Option<TargetPod> {
         let Assignment { namespace, eviction } = &self.assignment;
         let selection = Selection { labels: self.by.selector.clone(), name: Some(eviction.target.name.to_string()) };
@@ -98,7 +98,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
                     continue;
                 }
                 Next::Leave { why } => {
-                    // Work that was to be tried again is not any more; where none was begun, there is nothing to tell.
+                    // Report a canceled retry. If the hook never started, there is nothing to report.
                     let rests = state == DutyState::Resting;
                     if rests && has_begun {
                         self.say(DutyState::Stopped, &why);
@@ -124,7 +124,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
                     match self.wait(running.as_mut(), view, closing, until).await {
                         Heard::Line(line) => self.line(&mut duty, &line),
                         Heard::Ended(ended) => {
-                            // Its last lines may have come with the end.
+                            // Drain output that arrived with the exit.
                             while let Some(line) = running.as_mut().and_then(|running| running.lines.try_recv().ok()) {
                                 self.line(&mut duty, &line);
                             }
@@ -142,7 +142,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
     }
 
     fn begin(&self, pod: &TargetPod, attempt: u32) -> Running<impl Future<Output = Ended> + use<'_, A, L, H>> {
-        let (said, lines) = mpsc::unbounded_channel();
+        let (output, lines) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
         let job = Job {
             responder: self.by.name.into(),
@@ -152,7 +152,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
             attempt,
         };
         let hook = self.by.hook;
-        Running { work: Box::pin(async move { hook.run(&job, said, stopped).await }), lines, stop: Some(stop) }
+        Running { work: Box::pin(async move { hook.run(&job, output, stopped).await }), lines, stop: Some(stop) }
     }
 
     async fn wait<F: Future<Output = Ended>>(
@@ -185,7 +185,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
     async fn stop<F: Future<Output = Ended>>(&self, running: Option<Running<F>>) {
         let Some(Running { mut work, stop, mut lines }) = running else { return };
         drop(stop);
-        // For people here: the entry in the cluster is not ours any more.
+        // Log the remaining output locally only: the status entry can no longer be updated.
         loop {
             tokio::select! {
                 biased;
@@ -218,7 +218,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
 
     async fn report(&self, duty: &mut Duty, report: Report) {
         let Some(eviction) = duty.eviction() else { return };
-        // No version: nobody's fields are taken over.
+        // Without a version, the apply does not force conflicts.
         let handle = Handle { name: eviction.name.clone(), uid: eviction.uid.clone(), version: None };
         let manager: String = self.by.name.chars().take(LONGEST_MANAGER).collect();
         let written = self.by.lifecycle.report(&self.assignment.namespace, &handle, &report, &manager).await;
@@ -260,5 +260,5 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
     }
 }
 
-/// The API server takes no longer name of a field manager.
+/// Maximum length of a field manager name.
 const LONGEST_MANAGER: usize = 128;

@@ -1,5 +1,5 @@
-//! Being a responder: notices the Evictions whose turn is ours, and attends to each until the turn is over. Knows no rule
-//! of a turn (`core::eviction::duty`), and not what the work is (`hook`).
+//! The engine of `kapr respond`: watches Evictions and runs a task for each one in which this responder is active.
+//! `core::eviction::duty` decides, and `hook` does the work.
 
 mod attend;
 
@@ -18,39 +18,39 @@ use crate::core::eviction::duty_event::{DutyState, Event, Tally};
 use crate::core::rollout::event::Level;
 use crate::hook::Hook;
 
-/// Where the events go.
+/// Receives responder events.
 pub type Tell<'a> = &'a (dyn Fn(Timestamp, &Event) + Sync);
 
-/// The responder: its name, its ports, and which pods are its own.
+/// A responder's name, clients and pod scope.
 pub struct Responder<'a, A, L, H> {
     pub name: &'a str,
     pub assignments: &'a A,
     pub lifecycle: &'a L,
     pub hook: &'a H,
     pub clock: &'a dyn Clock,
-    /// `None`: all of them.
+    /// `None` for all namespaces.
     pub namespace: Option<String>,
     /// Label selector of the pods; empty for all.
     pub selector: String,
-    /// The kubeconfig context, for people.
+    /// The kubeconfig context, for display.
     pub context: Option<String>,
 }
 
-/// How far the end of this process has come.
+/// The shutdown phase.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Closing {
     Open,
-    /// Nothing new is begun; work that runs is let finish.
+    /// Start no new hooks; let running ones finish.
     Finishing,
-    /// Work that runs is stopped.
+    /// Stop running hooks.
     Stopping,
 }
 
-/// One Eviction as the attending future sees it; `None` once it was deleted.
+/// A task's view of its Eviction; `None` once it is deleted.
 type View = watch::Receiver<Option<Assignment>>;
 
 impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H> {
-    /// Answers until it is told to end and nothing of its work runs any more.
+    /// Runs until shutdown is requested and all tasks have ended.
     pub async fn respond(&self, mut closing: watch::Receiver<Closing>, tell: Tell<'_>) -> Tally {
         let listening = Event::Listening {
             responder: self.name.into(),
@@ -61,14 +61,14 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         tell(self.clock.now(), &listening);
         let mut changes = self.assignments.watch_assignments(self.namespace.as_deref(), self.name);
         let mut views: BTreeMap<Box<str>, watch::Sender<Option<Assignment>>> = BTreeMap::new();
-        // Evictions of pods that are not ours: looked at once.
+        // Evictions already handled or skipped.
         let mut passed: BTreeSet<Box<str>> = BTreeSet::new();
         let mut duties = FuturesUnordered::new();
-        let (mut tally, mut blind) = (Tally::default(), None);
+        let (mut tally, mut last_error) = (Tally::default(), None);
         while *closing.borrow() == Closing::Open || !duties.is_empty() {
             tokio::select! {
                 Some(change) = changes.next() => {
-                    let fresh = self.see(change, &views, &mut passed, &mut blind, tell);
+                    let fresh = self.see(change, &views, &mut passed, &mut last_error, tell);
                     let is_open = *closing.borrow() == Closing::Open;
                     for assignment in fresh.into_iter().filter(|one| is_open && is_our_turn(&one.eviction, self.name)) {
                         let (sender, view) = watch::channel(Some(assignment.clone()));
@@ -87,13 +87,13 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         tally
     }
 
-    /// Shows a change to those who attend, and answers the Evictions that nobody attends to.
+    /// Forwards a watch event to the running tasks, and returns the Evictions that have no task.
     fn see(
         &self,
         change: Change<Assignment>,
         views: &BTreeMap<Box<str>, watch::Sender<Option<Assignment>>>,
         passed: &mut BTreeSet<Box<str>>,
-        blind: &mut Option<String>,
+        last_error: &mut Option<String>,
         tell: Tell<'_>,
     ) -> Vec<Assignment> {
         let mut fresh = Vec::new();
@@ -106,7 +106,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         };
         match change {
             Change::Listed(all) => {
-                *blind = None;
+                *last_error = None;
                 let there: BTreeSet<Box<str>> = all.iter().map(|one| one.eviction.uid.clone()).collect();
                 passed.retain(|uid| there.contains(uid));
                 for assignment in all {
@@ -123,11 +123,11 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
                     view.send_replace(None);
                 }
             }
-            // Once for each reason: the watch goes on trying.
-            Change::Blind { reason, .. } if blind.as_ref() != Some(&reason) => {
+            // The watch keeps retrying, so warn once per reason.
+            Change::Blind { reason, .. } if last_error.as_ref() != Some(&reason) => {
                 let message = format!("cannot see the Evictions: {reason}");
                 tell(self.clock.now(), &Event::Notice { level: Level::Warning, message });
-                *blind = Some(reason);
+                *last_error = Some(reason);
             }
             Change::Blind { .. } => {}
         }

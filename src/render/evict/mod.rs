@@ -1,6 +1,6 @@
-//! Evictions as text: the live tree, plain lines, JSON lines and the summary read the same events.
+//! Eviction output: the live tree, log lines, JSON lines and the summary, all rendered from the same events.
 //!
-//! What came from the cluster is made safe here, like everywhere in `render`.
+//! Text from the cluster is sanitized here.
 
 mod plain;
 mod summary;

@@ -1,4 +1,4 @@
-//! A line for each change, for logs: time, a word to search for, a sentence. Heartbeats alone are no change.
+//! Eviction log output: one line per change, with a time, keyword and message. Heartbeats are not logged.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,11 +20,11 @@ pub struct Plain {
     last_line: Option<Timestamp>,
 }
 
-/// After so long without a change a line says what is waited for.
+/// Interval of the "wait" line while nothing changes.
 const SILENCE: SignedDuration = SignedDuration::from_secs(30);
-/// Names in one line.
+/// Maximum number of names in a line.
 const NAMED: usize = 5;
-/// Longer sentences are cut: a message of the cluster can be of any length.
+/// Maximum message length. Messages from the cluster are unbounded.
 const SENTENCE: usize = 1000;
 
 impl Plain {
@@ -32,7 +32,7 @@ impl Plain {
         Self { to, pods: BTreeMap::new(), last_line: None }
     }
 
-    /// `sentence` must be clean.
+    /// `sentence` must be sanitized.
     fn line(&mut self, at: Timestamp, word: &str, sentence: &str) {
         self.last_line = Some(at);
         self.to.put(&format!("{} {word:<8} {}\n", text::time(at), text::fit(sentence, SENTENCE)));
@@ -41,7 +41,7 @@ impl Plain {
     fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
         let sentence = sentence(pod);
         let last = self.pods.insert(pod.uid.clone(), pod.clone());
-        // Nobody has to be told that a pod waits for its turn: the first line names them all.
+        // The first line already lists the queued pods.
         let is_news = match &last {
             None => pod.state != PodState::Queued,
             Some(last) => self::sentence(last) != sentence,
@@ -54,7 +54,7 @@ impl Plain {
     }
 }
 
-/// What a run says of a pod that leaves beside it.
+/// The rollout notice for an eviction event, if any.
 pub fn notice(event: &Event) -> Option<String> {
     match event {
         Event::Pod(pod) if pod.state == PodState::Blocked && pod.blocked.as_ref()?.budgets.is_empty() => None,
@@ -79,7 +79,7 @@ fn sentence(pod: &PodEvent) -> String {
     format!("{}{node}: {word}{tail}", text::clean(&pod.name))
 }
 
-/// How the responder is doing whose words `sentence` says.
+/// The active responder's status, without the message that `sentence` already shows.
 fn waited_for(pod: &PodEvent, now: Timestamp) -> String {
     if let Some((name, since)) = wording::unanswered(pod) {
         return format!("nobody has answered as {} for {}", text::clean(name), text::age_at(since, now));

@@ -1,4 +1,4 @@
-//! The last words: what became of the pods. The result, so it goes to stdout.
+//! The final eviction summary, written to stdout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -16,19 +16,19 @@ use crate::render::sink::Sink;
 use crate::render::wording::signal_name;
 use crate::render::{Reporter, text};
 
-/// Says nothing until the result, and then all of it.
+/// Collects events and prints only the result.
 pub struct Summary {
     to: Sink,
     colored: bool,
     context: Option<String>,
     began: Option<Timestamp>,
-    /// What stood in the way of each pod when it was seen last.
+    /// What last blocked each pod.
     blockers: BTreeMap<PodUid, String>,
-    /// The responder that each pod waits for, and since when, where nobody has answered.
+    /// The unresponsive responder that each pod waits for, and since when.
     unanswered: BTreeMap<PodUid, (String, Timestamp)>,
 }
 
-/// Pods named one by one; more are counted.
+/// Maximum number of pods listed.
 const NAMED: usize = 20;
 
 impl Summary {
@@ -49,11 +49,11 @@ impl Summary {
         let took = self.began.map_or(String::new(), |began| format!(", in {}", text::age_at(began, at)));
         lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
         for (index, pod) in result.pods.iter().take(NAMED).enumerate() {
-            let in_vain = self
+            let responder_note = self
                 .unanswered
                 .get(&pod.uid)
                 .map(|(name, since)| format!("nobody answered as {name} for {}", text::age_at(*since, at)));
-            let blocker = self.blockers.get(&pod.uid).or(in_vain.as_ref());
+            let blocker = self.blockers.get(&pod.uid).or(responder_note.as_ref());
             lines.push(self::pod(if index == 0 { "pods" } else { "" }, pod, blocker));
         }
         if result.pods.len() > NAMED {
@@ -67,7 +67,7 @@ impl Summary {
         })
     }
 
-    /// Who is waited for in vain. What was so when the wish was taken back is why the pod is still there.
+    /// Tracks unresponsive responders. The entry is kept during a withdrawal, since it explains why the pod remains.
     fn note_silence(&mut self, pod: &PodEvent) {
         match wording::unanswered(pod) {
             _ if matches!(pod.state, PodState::Withdrawing | PodState::Stays) => {}
@@ -80,7 +80,7 @@ impl Summary {
         }
     }
 
-    /// What helps where a pod stays because nobody answered.
+    /// Suggested commands for pods that were not evicted because a responder was unresponsive.
     fn next(&self, result: &EvictResult) -> Vec<Line> {
         let stays = result.pods.iter().filter(|pod| matches!(pod.fate, Fate::Stays { .. }));
         let names = stays.filter_map(|pod| self.unanswered.get(&pod.uid)).map(|(name, _)| name);
@@ -117,7 +117,7 @@ fn pod(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
         .with(Paint::Plain, format!(" {}  {word}{tail}", text::clean(&pod.name)))
 }
 
-/// How it ended, in one sentence.
+/// The headline of the result.
 pub(super) fn words(result: &EvictResult) -> String {
     let all = result.pods.len();
     let terminating = result.pods.iter().filter(|pod| pod.fate.is_terminating()).count();
@@ -168,7 +168,7 @@ impl Reporter<Event> for Summary {
                     (Some(blocked), _) => {
                         self.blockers.insert(pod.uid.clone(), wording::blocker(blocked));
                     }
-                    // What stood in the way when the wish was taken back is why the pod is still there.
+                    // Keep the blocker during a withdrawal, since it explains why the pod remains.
                     (None, PodState::Withdrawing | PodState::Stays) => {}
                     (None, _) => {
                         self.blockers.remove(&pod.uid);

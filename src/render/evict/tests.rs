@@ -1,4 +1,4 @@
-//! What the views of an eviction look like.
+//! Tests for the eviction views.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -113,7 +113,7 @@ fn a_row_keeps_its_place_whatever_becomes_of_its_pod() {
     assert_eq!(names(&tree, 20), ["db-0", "web-1", "web-2"]);
     tree.apply(at(95), &Event::Pod(Box::new(pod("db-0", PodState::Evicted, 95, Vec::new()))));
     assert_eq!(names(&tree, 20), ["db-0", "web-1", "web-2"]);
-    // Where there is no room, those that are done go first.
+    // Evicted pods are hidden first when the terminal is too short.
     assert_eq!(names(&tree, 6), ["web-1", "web-2"]);
 }
 
@@ -138,7 +138,7 @@ fn the_summary_says_what_became_of_each_pod() {
     insta::assert_snapshot!("summary", paper.text());
 }
 
-/// Two budgets block for ever, whatever each of them says.
+/// Two PDBs always block an eviction, whatever their status.
 #[test]
 fn two_budgets_are_named_as_what_they_are() {
     let budget = |name: &str| BudgetView {

@@ -1,4 +1,4 @@
-//! The live view: each pod that is on its way with its responders below it, in the order of their turns.
+//! The live eviction view: a tree of pods and their responders.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,23 +14,22 @@ use crate::render::live::Picture;
 use crate::render::paint::{Line, Paint};
 use crate::render::text;
 
-/// The eviction as it is shown.
 #[derive(Debug, Default)]
 pub struct Tree {
     started: Option<(Timestamp, Started)>,
     pods: BTreeMap<PodUid, PodEvent>,
-    /// The place of each name among those that are asked to leave.
+    /// Each pod name's position in the eviction order.
     places: BTreeMap<Box<str>, usize>,
-    /// Pods in the order in which they are asked to leave.
+    /// Pods in eviction order.
     order: BTreeSet<(usize, PodUid)>,
-    /// Why somebody else moves it on now; the last notice.
+    /// The message of the last mode change.
     mode: Option<String>,
     notice: Option<String>,
 }
 
-/// The widest name of a responder that is not cut.
+/// Maximum width of a responder name.
 const RESPONDER: usize = 40;
-/// Columns of a responder's line that are neither its name nor its report.
+/// Width of a responder line without its name and status.
 const BESIDE: usize = 23;
 
 impl Tree {
@@ -47,7 +46,7 @@ impl Tree {
         vec![line, Line::new().with(Paint::Faint, format!("{mode}; {most} at a time"))]
     }
 
-    /// A pod and, while it is on its way, its responders.
+    /// The lines for a pod and, while it is being evicted, its responders.
     fn pod(pod: &PodEvent, now: Timestamp, (name_width, columns): (usize, usize), is_last: bool) -> Vec<Line> {
         let (symbol, paint, word) = wording::look(pod.state);
         let name = text::pad(&text::clean(&pod.name), name_width);
@@ -55,7 +54,7 @@ impl Tree {
         let mut line = Line::new().with(Paint::Faint, branch).with(paint, symbol);
         line.add(Paint::Plain, format!(" {name}  {word:<11} {:>5}", text::age_at(pod.since, now)));
         let detail = match &pod.blocked {
-            // The time first: the end of a long line is cut, and the reason is in the result again.
+            // The retry time goes first: long lines are truncated, and the summary repeats the reason.
             Some(blocked) => format!("{}: {}", wording::next_try(blocked, now), wording::short_blocker(blocked)),
             None if pod.state == PodState::Responding => String::new(),
             None => wording::detail(pod),
@@ -68,13 +67,13 @@ impl Tree {
             let next = pod.responders.iter().position(|responder| responder.turn == Turn::Inactive);
             let width = pod.responders.iter().map(|responder| text::width(&shown(responder))).max();
             let width = width.unwrap_or(0).min(RESPONDER);
-            let room = columns.saturating_sub(width + BESIDE);
+            let available = columns.saturating_sub(width + BESIDE);
             for (index, responder) in pod.responders.iter().enumerate() {
                 let (symbol, paint, word) = wording::turn(responder.turn, next == Some(index));
                 let branch = if index + 1 == pod.responders.len() { "└─ " } else { "├─ " };
                 let name = text::pad(&text::fit_middle(&shown(responder), width), width);
                 let line = Line::new().with(Paint::Faint, format!("{trunk}{branch}")).with(paint, symbol);
-                let report = wording::report(responder, now, room);
+                let report = wording::report(responder, now, available);
                 lines.push(line.with(Paint::Plain, format!(" {name}  {word:<11}  {report}")));
             }
         }
@@ -82,35 +81,34 @@ impl Tree {
     }
 }
 
-/// The name of a responder. That of the evictor is long and always the same, and would take the room of what is said.
+/// A responder's display name. The evictor's long, constant name is shortened.
 fn shown(responder: &ResponderView) -> Cow<'_, str> {
     if &*responder.name == EVICTOR { Cow::Borrowed("evictor") } else { text::clean(&responder.name) }
 }
 
-/// Whether lines for the responders follow that of the pod. The evictor alone says nothing that the pod's own line does not.
+/// Whether to list the pod's responders. The evictor alone adds nothing to the pod's line.
 fn has_responders(pod: &PodEvent) -> bool {
     pod.responders.len() > 1 && !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays)
 }
 
-/// The lines of a pod.
+/// The number of lines for a pod.
 fn height(pod: &PodEvent) -> usize {
     1 + if has_responders(pod) { pod.responders.len() } else { 0 }
 }
 
-/// The pods that there is room for, those that matter most, in the order in which they have always stood: a line that jumps
-/// cannot be read.
-fn what_fits(pods: &[&PodEvent], room: usize) -> BTreeSet<usize> {
+/// Indexes of the highest-ranked pods that fit. They keep their original order so that rows do not jump.
+fn what_fits(pods: &[&PodEvent], available: usize) -> BTreeSet<usize> {
     let mut by_rank = (0..pods.len()).collect::<Vec<_>>();
     by_rank.sort_by_key(|index| rank(pods[*index].state));
     let mut used = 0;
     let fits = |index: &usize| {
         used += height(pods[*index]);
-        used <= room
+        used <= available
     };
     by_rank.into_iter().take_while(fits).collect()
 }
 
-/// What is shown first where there is not room for every pod.
+/// Display priority when not all pods fit; lowest first.
 const fn rank(state: PodState) -> u8 {
     match state {
         PodState::Blocked | PodState::Stays => 0,
@@ -151,8 +149,8 @@ impl Picture for Tree {
         foot.push(Line::new().with(Paint::Faint, "Ctrl-C withdraws the eviction"));
         let pods = self.order.iter().filter_map(|(_, uid)| self.pods.get(uid)).collect::<Vec<_>>();
         let name_width = pods.iter().map(|pod| text::width(&text::clean(&pod.name))).max().unwrap_or(0);
-        let room = height.saturating_sub(lines.len() + foot.len() + 1);
-        let shown = what_fits(&pods, room);
+        let available = height.saturating_sub(lines.len() + foot.len() + 1);
+        let shown = what_fits(&pods, available);
         for index in &shown {
             lines.extend(Self::pod(
                 pods[*index],

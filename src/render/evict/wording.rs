@@ -1,4 +1,4 @@
-//! Sentences that more than one view says. Everything returned here is clean (`text::clean`).
+//! Text shared by the eviction views. Every returned string is sanitized (`text::clean`).
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use crate::render::look::{BAD, CLOCK, GOOD, MOVING};
 use crate::render::paint::Paint;
 use crate::render::text;
 
-/// Symbol, paint and word of a pod's state.
+/// Symbol, color and label of a pod state.
 pub(super) const fn look(state: PodState) -> (&'static str, Paint, &'static str) {
     match state {
         PodState::Queued => ("·", Paint::Faint, "Queued"),
@@ -28,7 +28,7 @@ pub(super) const fn look(state: PodState) -> (&'static str, Paint, &'static str)
     }
 }
 
-/// Symbol, paint and word of a responder's turn; the first one that is still to come is `Next`.
+/// Symbol, color and label of a responder state. The first inactive responder is labeled `Next`.
 pub(super) const fn turn(turn: Turn, is_next: bool) -> (&'static str, Paint, &'static str) {
     match turn {
         Turn::Inactive if is_next => ("·", Paint::Plain, "Next"),
@@ -48,7 +48,7 @@ pub(super) const fn mode(mode: Mode) -> &'static str {
     }
 }
 
-/// What there is to say about the state, without times that go on: `a.example.com/x: copied 3 of 10 shards`.
+/// Details of the state, without elapsed times: `a.example.com/x: copied 3 of 10 shards`.
 pub(super) fn detail(pod: &PodEvent) -> String {
     if let Some(blocked) = &pod.blocked {
         return blocker(blocked);
@@ -63,7 +63,7 @@ pub(super) fn detail(pod: &PodEvent) -> String {
     }
 }
 
-/// Who stands in the way: the budgets that allow nothing, or what the API server said.
+/// The PDBs that block the eviction, or else the API server's message.
 pub(super) fn blocker(blocked: &Blocked) -> String {
     let advice = if blocked.by_unhealthy_pod_policy { UNHEALTHY_ADVICE } else { "" };
     let reason = explain(blocked, |budget| {
@@ -79,7 +79,7 @@ pub(super) fn blocker(blocked: &Blocked) -> String {
 
 const UNHEALTHY_ADVICE: &str = "; to evict pods that are not ready, set its unhealthyPodEvictionPolicy to AlwaysAllow";
 
-/// The same for a line that has little room: `PDB web needs 3 healthy, has 3`.
+/// The short form of [`blocker`]: `PDB web needs 3 healthy, has 3`.
 pub(super) fn short_blocker(blocked: &Blocked) -> String {
     explain(blocked, |budget| {
         if !budget.trouble.is_empty() {
@@ -91,7 +91,7 @@ pub(super) fn short_blocker(blocked: &Blocked) -> String {
 }
 
 fn explain(blocked: &Blocked, words: impl Fn(&BudgetView) -> String) -> String {
-    // Two budgets block a pod however many are healthy: waiting does not help.
+    // Multiple PDBs block a pod however many pods are healthy.
     if let [_, _, ..] = &*blocked.budgets {
         let names = blocked.budgets.iter().map(|budget| text::clean(&budget.name)).collect::<Vec<_>>().join(", ");
         return format!("more than one PodDisruptionBudget covers it, which no eviction gets past: {names}");
@@ -116,24 +116,24 @@ pub(super) fn next_try(blocked: &Blocked, now: Timestamp) -> String {
     }
 }
 
-/// A responder that is at work answers at once, if only to say so: after this long nobody may be there.
+/// A running responder sends a heartbeat at once. After this long without one, it is probably not running.
 const PATIENCE: SignedDuration = SignedDuration::from_secs(30);
 
-/// The responder whose turn it is and since when, if it has given no sign at all.
+/// The active responder's name and start time, if it has never reported.
 pub(super) fn unanswered(pod: &PodEvent) -> Option<(&str, Timestamp)> {
     let active = pod.responders.iter().find(|responder| responder.turn == Turn::Active)?;
     asked_in_vain(active).map(|since| (&*active.name, since))
 }
 
-/// The evictor is no responder that anybody could run.
+/// The start time of a responder that has never reported. The evictor is excluded because users cannot run it.
 fn asked_in_vain(active: &ResponderView) -> Option<Timestamp> {
     let is_silent = active.heartbeat_at.is_none() && active.message.is_empty() && &*active.name != EVICTOR;
     active.started_at.filter(|_| is_silent && active.turn == Turn::Active)
 }
 
-/// How a responder is doing, in `room` columns if possible: its words, when it expects to be done, and last when it was
-/// heard from, which is left out first.
-pub(super) fn report(responder: &ResponderView, now: Timestamp, room: usize) -> String {
+/// A responder's message, expected completion and last heartbeat. The heartbeat is dropped if it exceeds `max_width`
+/// columns.
+pub(super) fn report(responder: &ResponderView, now: Timestamp, max_width: usize) -> String {
     let mut progress = text::clean(&responder.message).into_owned();
     if responder.turn != Turn::Active {
         return progress;
@@ -155,5 +155,5 @@ pub(super) fn report(responder: &ResponderView, now: Timestamp, room: usize) -> 
         return sign;
     }
     let both = format!("{progress}, {sign}");
-    if text::width(&both) <= room { both } else { progress }
+    if text::width(&both) <= max_width { both } else { progress }
 }

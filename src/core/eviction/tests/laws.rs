@@ -1,5 +1,4 @@
-//! Whatever happens, in whatever order, and whenever the process dies: no write is one that the API server refuses, and a
-//! pod that ends is seen off.
+//! Property test: for any order of events and crashes, every write is valid and the eviction of a deleted pod finishes.
 
 use proptest::prelude::*;
 
@@ -16,9 +15,9 @@ enum Happens {
     Blocked(bool),
     Wait(u64),
     Withdrawn,
-    /// After so many more writes.
+    /// The process crashes after this many more writes.
     Dies(usize),
-    /// A second one drives.
+    /// A second driver starts.
     Rival,
 }
 

@@ -1,4 +1,4 @@
-//! The machines of eviction at work on a small world that accepts what the API server accepts.
+//! Tests of the eviction state machines against an in-memory model of the API server.
 
 mod laws;
 pub(super) mod play;

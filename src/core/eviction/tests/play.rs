@@ -1,4 +1,4 @@
-//! A pod that is to leave, driven by us, in a world without a server: writes happen at once, time moves when it is told to.
+//! Test harness: one pod evicted in drive mode, with synchronous writes and a manual clock.
 
 use std::time::Duration;
 
@@ -22,12 +22,12 @@ pub(super) const B: &str = "b.example.com/x";
 pub(in crate::core::eviction) struct Play {
     pub world: World,
     pub case: Case,
-    /// Another operator who drives the eviction of the same pod.
+    /// Another operator driving the same pod's eviction.
     pub rival: Option<Case>,
     pub now: Timestamp,
-    /// What the eviction subresource answers.
+    /// Whether the eviction subresource rejects requests.
     pub blocked: bool,
-    /// When the evictor tried.
+    /// Times of the eviction attempts.
     pub tries: Vec<Timestamp>,
     version: u64,
 }
@@ -60,7 +60,7 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
 }
 
 impl Play {
-    /// The pod is asked to leave.
+    /// Starts evicting a pod with these responders.
     pub(in crate::core::eviction) fn begin(responders: &[(&str, i32)]) -> Self {
         let now = "2026-12-01T10:00:00Z".parse().unwrap();
         let mut world = World::default();
@@ -79,19 +79,19 @@ impl Play {
         play
     }
 
-    /// The process dies, and another one goes on.
+    /// Simulates a crash and restart.
     pub(super) fn restart(&mut self) {
         let case = Case::new(target(), "me@here").begin();
         self.case = case.drive(&self.world.of(&target(), self.now));
     }
 
-    /// Somebody else wants the pod to leave and drives, too.
+    /// Adds a second requester that also drives.
     pub(super) fn add_rival(&mut self) {
         let case = Case::new(target(), "you@there").begin();
         self.rival = Some(case.drive(&self.world.of(&target(), self.now)));
     }
 
-    /// One step. `false`: there was nothing to write for anybody.
+    /// Runs one step. Returns `false` if nothing was written.
     pub(super) fn step(&mut self) -> bool {
         let Some(rival) = self.rival.take() else { return self.step_one() };
         let has_written = self.step_one();
@@ -128,7 +128,7 @@ impl Play {
         self.case = self.case.clone().answered(&answer, &self.world.of(&self.case.target, self.now));
     }
 
-    /// Steps until there is nothing more to write at this moment.
+    /// Steps until there are no more writes.
     pub(super) fn settle(&mut self) {
         for _ in 0..50 {
             if !self.step() {
@@ -138,7 +138,7 @@ impl Play {
         panic!("no end of writes: {:?}", self.eviction());
     }
 
-    /// Lets time pass second by second.
+    /// Advances the clock one second at a time.
     pub(super) fn wait(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.now = after(self.now, Duration::from_secs(1));
@@ -146,7 +146,7 @@ impl Play {
         }
     }
 
-    /// Lets time pass at once.
+    /// Advances the clock in one jump.
     pub(super) fn jump(&mut self, seconds: u64) {
         self.now = after(self.now, Duration::from_secs(seconds));
         self.settle();
@@ -160,7 +160,7 @@ impl Play {
         self.world.see_pod(pod, self.now);
     }
 
-    /// The kubelet has ended every container.
+    /// Terminates all containers.
     pub(super) fn end_pod(&mut self) {
         let at = Some(self.now);
         self.change_pod(|pod| pod.ended = Some(Ended { phase: "Failed", at }));
@@ -170,12 +170,12 @@ impl Play {
         self.world.lose_pod(&target().uid, self.now);
     }
 
-    /// The `Eviction` that counts.
+    /// The relevant `Eviction`.
     pub(super) fn eviction(&self) -> Option<&EvictionView> {
         relevant(self.world.of(&self.case.target, self.now).evictions)
     }
 
-    /// A responder reports, if it is its turn: the API server takes nothing else.
+    /// Reports as `name` if it is active; the API server rejects reports from other responders.
     pub(super) fn report(&mut self, name: &str, completes: bool) {
         let Some(eviction) = self.eviction().filter(|eviction| !eviction.is_final()) else { return };
         let Some(entry) = eviction.responder(name).filter(|entry| entry.turn == Turn::Active) else { return };
@@ -194,7 +194,7 @@ impl Play {
         unstored::apply(&mut self.world, &write, self.now);
     }
 
-    /// `DAI TargetEvicted`: a letter for each responder, and the reason of the condition that tells.
+    /// One letter per responder state, then the reason of the deciding condition: `DAI AwaitingEviction`.
     pub(super) fn shape(&self) -> String {
         let Some(eviction) = self.eviction() else { return "none".to_owned() };
         let letter = |turn: Turn| match turn {

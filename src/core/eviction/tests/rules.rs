@@ -1,5 +1,4 @@
-//! What the API server's own validation refuses (`pkg/apis/lifecycle/validation` of 1.37), for the writes of a driver.
-//! Panics where a write would come back with 422.
+//! The API server's validation of driver writes (`pkg/apis/lifecycle/validation` in 1.37). Panics where it returns 422.
 
 use std::time::Duration;
 

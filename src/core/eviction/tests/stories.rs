@@ -1,5 +1,5 @@
-//! The cases of the evictionrequest-controller that a driver decides. A letter for each responder in the order of their
-//! turns: Inactive, Active, `D`one, `X` interrupted, Canceled.
+//! Drive-mode scenarios. Responder states are abbreviated in activation order: `I` inactive, `A` active, `D` completed,
+//! `X` interrupted, `C` canceled.
 
 use super::play::{A, B, Play, pod, target};
 use crate::core::eviction::case::{CONTROLLER_MANAGER, Wish};
@@ -81,7 +81,7 @@ fn silence_costs_the_turn_after_twenty_minutes() {
 fn who_deletes_the_pod_has_five_seconds_for_the_last_word() {
     for (completes, shape) in [(true, "DII PodDeleted"), (false, "XII PodDeleted")] {
         let mut play = Play::begin(BOTH);
-        // Somebody else wants it too: then the Eviction stays to be looked at.
+        // A second requester keeps the Eviction from being garbage collected.
         let mut other = play.world.requests().next().unwrap().clone();
         (other.name, other.uid, other.requester) = ("r2".into(), "r2".into(), "other.example.com/x".into());
         play.world.see_request(other);
@@ -119,7 +119,7 @@ fn a_withdrawal_cancels_the_active_one() {
     play.report(A, true);
     play.settle();
     play.case = play.case.clone().withdraw("no", play.now);
-    // Up to the moment before the request is deleted: the intent, the cancellation, the answer.
+    // Three writes precede the request's deletion: intent, cancellation, request status.
     for _ in 0..3 {
         assert!(play.step());
     }
@@ -179,7 +179,7 @@ fn a_blocked_evictor_tries_less_and_less_often() {
     assert_eq!((shown.state, blocked.attempts), (PodState::Blocked, 10));
     assert_eq!(blocked.next_try.duration_since(began).as_secs(), 2435);
     assert_eq!(blocked.message, "Cannot evict pod as it would violate the pod's disruption budget.");
-    // A new process tries at once, and goes on counting.
+    // A new process retries at once and continues the count.
     play.restart();
     play.settle();
     assert!(play.eviction().unwrap().responder(EVICTOR).unwrap().message.contains("(attempts=11)"));
@@ -201,7 +201,7 @@ fn a_driver_gives_way_to_another_one() {
     let step = play.case.clone().step(&play.world.of(&target(), play.now));
     assert_eq!(step.yielded_to.as_deref(), Some("evictionrequest-controller"));
     assert_eq!(step.next.write, None);
-    // What they had written before we began is no reason to give way.
+    // Writes from before we started are no reason to yield.
     play.restart();
     play.settle();
 }

@@ -1,4 +1,4 @@
-//! What is asked beside the watches: which budgets block a pod, and how many pods there should be by now.
+//! Polled state of an eviction: the PDBs that block a pod, and the workloads' desired replicas.
 
 use std::time::Duration;
 
@@ -20,38 +20,37 @@ use crate::core::time::after;
 use crate::engine::evict::lane::Lane;
 use crate::engine::evict::watches::Watches;
 
-/// How often each of them is asked again.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// The same for those whose answer hardly ever changes.
+/// Poll interval for values that rarely change.
 const NOW_AND_THEN: Duration = Duration::from_secs(30);
 
-/// Most successors are ready sooner. After that a person should hear what is waited for.
+/// How long to wait for a replacement pod to become ready before telling the user.
 const SUCCESSION: Duration = Duration::from_secs(30);
 
-/// So long may the scheduler take to look at the last successors.
+/// Timeout for the last replacement pods to be scheduled.
 const SCHEDULING: Duration = Duration::from_secs(3);
 
-/// Something that came back.
+/// The response to an in-flight request.
 pub(super) enum Answer {
     Written(PodUid, Box<(Write, Written)>),
     Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
-    /// How many pods each workload wants; `None` where it does not say so.
+    /// Each workload's desired replicas; `None` if unknown.
     Wanted(Result<Vec<(Keeper, Option<usize>)>, ClusterError>),
-    /// Whether we may still read.
+    /// The result of a read permission check.
     Read(Result<(), ClusterError>),
 }
 
-/// What is known of the workloads of the pods.
+/// Polling state for the pods' workloads.
 #[derive(Default)]
 pub(super) struct Workloads {
-    /// They were asked how many pods they want, or may not be asked.
+    /// Desired replicas were read, or reading them is forbidden.
     is_known: bool,
-    /// When they are asked again.
+    /// When to poll next.
     due: Option<Timestamp>,
-    /// Pods are waited for that are not ready: when a person should hear of it.
+    /// When to tell the user that evictions are waiting for unready pods.
     tell_at: Option<Timestamp>,
-    /// That was said.
+    /// Whether the user was told.
     is_told: bool,
 }
 
@@ -68,7 +67,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             Answer::Written(uid, answered) => self.written(&uid, &answered.0, answered.1),
             Answer::Budgets(uid, budgets) => {
                 self.budgets_due = Some(after(now, EVERY));
-                // What may not be read is not named; the API server's words are there all the same.
+                // If PDBs cannot be read, only the API server's message is shown.
                 if let (Some(lane), Ok(budgets)) = (self.lanes.get_mut(&uid), budgets) {
                     (lane.budgets, lane.stale) = (budgets, true);
                 }
@@ -82,7 +81,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         }
     }
 
-    /// A refused watch that goes on later says nothing; a question does.
+    /// Checks read permission with a list, because a watch that recovers from a 403 emits no event.
     pub(super) fn ask_to_read(&mut self, now: Timestamp) {
         self.forbidden_since = Some(after(now, EVERY * 10));
         let (by, has_objects) = (self.by, self.intention.mode != Mode::Api);
@@ -97,7 +96,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         }));
     }
 
-    /// Reads the budgets of one blocked pod after the other.
+    /// Refreshes the PDBs of blocked pods, one pod at a time.
     pub(super) fn ask_budgets(&mut self, now: Timestamp) {
         if self.budgets_due.is_some_and(|due| now < due) {
             return;
@@ -111,7 +110,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             return;
         };
         lane.asked_at = Some(now);
-        // Until the answer is there.
+        // Reset when the response arrives.
         self.budgets_due = Some(after(now, EVERY * 10));
         let (by, uid) = (self.by, lane.case.target.uid.clone());
         self.answers.push(Box::pin(async move {
@@ -120,17 +119,17 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         }));
     }
 
-    /// Whether it matters how many pods there are.
+    /// Whether availability is tracked.
     fn counts(&self) -> bool {
         self.intention.max_unavailable.is_some() && self.crowd.keepers().next().is_some()
     }
 
-    /// Whether it is known how many pods there should be.
+    /// Whether the desired replicas are known or not needed.
     pub(super) fn knows_workloads(&self) -> bool {
         self.workloads.is_known || !self.counts()
     }
 
-    /// While pods wait for their turn: how many pods there should be by now.
+    /// Polls the workloads' desired replicas while pods are queued.
     pub(super) fn ask_workloads(&mut self, now: Timestamp) {
         let is_queued = self.lanes.values().any(|lane| lane.case.wish == Wish::Queued);
         if !is_queued || self.stopped.is_some() || !self.counts() {
@@ -141,7 +140,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         if self.workloads.due.is_some_and(|due| now < due) {
             return;
         }
-        // Until the answer is there.
+        // Reset when the response arrives.
         self.workloads.due = Some(after(now, NOW_AND_THEN * 2));
         let (by, keepers) = (self.by, self.crowd.keepers().cloned().collect::<Vec<_>>());
         self.answers.push(Box::pin(async move {
@@ -152,7 +151,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
                     Keeper::Other(_) => Ok(None),
                 };
                 match wanted {
-                    // One that is gone wants none.
+                    // A deleted workload has zero desired replicas.
                     Ok(wanted) => all.push((keeper, wanted.map(Option::unwrap_or_default))),
                     Err(error) => return Answer::Wanted(Err(error)),
                 }
@@ -171,7 +170,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
                 }
                 self.workloads.is_known = true;
             }
-            // Who may not ask them waits for as many pods as there were.
+            // Without read permission, the peak ready count is used instead.
             Err(ClusterError::Forbidden { .. }) => self.workloads.is_known = true,
             Err(error @ ClusterError::Unknown { .. }) => {
                 again = EVERY;
@@ -183,7 +182,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         self.workloads.due = Some(after(now, again));
     }
 
-    /// Says, once, that pods wait for nothing but others that are not ready.
+    /// Reports once that evictions are waiting only for unready pods.
     fn tell_shortage(&mut self, now: Timestamp) {
         let is_leaving = self.lanes.values().any(|lane| lane.case.is_leaving());
         if is_leaving || self.crowd.missing() == 0 {
@@ -191,10 +190,10 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             return;
         }
         if self.workloads.tell_at.is_none() {
-            // They may have been scaled down.
+            // The workloads may have scaled down.
             self.workloads.due = self.workloads.due.map(|due| due.min(after(now, EVERY)));
         }
-        // Nobody has left yet: those that are missing are no successors.
+        // If nothing was evicted yet, the unready pods are not replacements: report at once.
         let patience = match self.crowd.unschedulable().next() {
             _ if !self.lanes.values().any(Lane::has_left) => Duration::ZERO,
             Some(_) => EVERY,
@@ -212,7 +211,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         }
     }
 
-    /// The last ones have left: says which successors no node takes.
+    /// After the last eviction, warns about unschedulable replacement pods.
     pub(super) async fn see_successors(&mut self, watches: &mut Watches) {
         if self.intention.max_unavailable.is_none() || !self.lanes.values().any(Lane::has_left) {
             return;
