@@ -1,11 +1,11 @@
-//! Who may do what: everything is allowed except what the sandbox was told to deny. May not: look at objects.
+//! Authorization: every request is allowed unless a deny rule matches.
 
 use serde_json::{Value, json};
 
 use super::answer::Failure;
 use super::request::Ask;
 
-/// A right that nobody has. `*` stands for any value.
+/// A denied permission. `*` matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denied {
     /// Verb, such as `patch`.
@@ -19,7 +19,6 @@ pub struct Denied {
 }
 
 impl Denied {
-    /// A denied right.
     pub fn new(verb: &str, group: &str, resource: &str, subresource: &str) -> Self {
         let [verb, group, resource, subresource] = [verb, group, resource, subresource].map(str::to_owned);
         Self { verb, group, resource, subresource }
@@ -31,12 +30,12 @@ impl Denied {
     }
 }
 
-/// The user every request comes from.
+/// The user of every request.
 const USER: &str = "sandbox";
 
-/// Refuses a request for a denied right, in the words of RBAC.
-pub(super) fn check(denied: &[Denied], ask: &Ask) -> Result<(), Failure> {
-    let (target, verb) = (&ask.target, ask.verb());
+/// Rejects a denied request with the RBAC authorizer's message.
+pub(super) fn check(denied: &[Denied], req: &Ask) -> Result<(), Failure> {
+    let (target, verb) = (&req.target, req.verb());
     let (kind, sub) = (target.kind, target.sub.as_deref().unwrap_or(""));
     if !denied.iter().any(|d| d.covers([verb, kind.group, kind.plural, sub])) {
         return Ok(());
@@ -51,7 +50,7 @@ pub(super) fn check(denied: &[Denied], ask: &Ask) -> Result<(), Failure> {
     Err(Failure::forbidden(kind, target.name(), &why))
 }
 
-/// Answers a `SelfSubjectAccessReview`.
+/// Evaluates a `SelfSubjectAccessReview`.
 pub(super) fn review(denied: &[Denied], mut review: Value) -> Value {
     let attributes = &review["spec"]["resourceAttributes"];
     let text = |field: &str| attributes[field].as_str().unwrap_or_default().to_owned();

@@ -1,4 +1,4 @@
-//! Admission: `LimitRange`, `ResourceQuota` and the room on a node. Refusals are 403 in the words of the real plugins.
+//! Admission plugins: `LimitRange`, `ResourceQuota`, priority and node capacity, with the real plugins' 403 messages.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::registry::{LIMIT_RANGES, NODES, PODS, PRIORITY_CLASSES, QUOTAS};
 use super::world::World;
 use super::{resources, whole_pod};
 
-/// Changes a pod that is about to be created: `LimitRange` defaults, then canonical quantities.
+/// Mutating admission for a new pod: `LimitRange` defaults, canonical quantities, priority, then policies.
 pub(super) fn mutate_pod(world: &World, pod: &mut Value) -> Result<(), Failure> {
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     for range in items(world, LIMIT_RANGES.id, &namespace) {
@@ -30,10 +30,10 @@ pub(super) fn mutate_pod(world: &World, pod: &mut Value) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Classes that every cluster has.
+/// The built-in priority classes.
 const SYSTEM: [(&str, i64); 2] = [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
 
-/// Gives a new pod the priority of its class.
+/// Sets a new pod's priority from its class.
 fn prioritise(world: &World, pod: &mut Value) -> Result<(), Failure> {
     let Some(name) = pod["spec"]["priorityClassName"].as_str().filter(|name| !name.is_empty()) else { return Ok(()) };
     let class = world.get(&PRIORITY_CLASSES, &(String::new(), name.to_owned()));
@@ -60,7 +60,7 @@ fn items<'a>(world: &'a World, id: &str, namespace: &'a str) -> impl Iterator<It
     world.store.list(id, Some(namespace)).map(|(_, object)| object)
 }
 
-/// What a policy does to a resize on its way in: CPU requests below the floor are raised to it.
+/// Simulates a mutating webhook that raises a resize's CPU requests to `floor`.
 pub(super) fn raise_cpu(pod: &mut Value, floor: i64) {
     for container in pod["spec"]["containers"].as_array_mut().into_iter().flatten() {
         if resources::amount(&container["resources"], "requests", "cpu").is_some_and(|cpu| cpu < floor) {
@@ -69,7 +69,7 @@ pub(super) fn raise_cpu(pod: &mut Value, floor: i64) {
     }
 }
 
-/// Refuses a new pod that its own values, a `LimitRange` or a quota do not allow.
+/// Validates a new pod's pod-level resources, `LimitRange`s and quotas.
 pub(super) fn check_new_pod(world: &World, pod: &Value) -> Result<(), Failure> {
     let causes = whole_pod::check(&pod["spec"]);
     if !causes.is_empty() {
@@ -79,9 +79,9 @@ pub(super) fn check_new_pod(world: &World, pod: &Value) -> Result<(), Failure> {
     quotas(world, None, pod)
 }
 
-/// Refuses a resize that a `LimitRange`, a quota or (from 1.36) the node's size does not allow.
+/// Validates a resize against `LimitRange`s, quotas and, since 1.36, the node's allocatable resources.
 pub(super) fn check_resize(world: &World, old: &Value, new: &Value) -> Result<(), Failure> {
-    // From 1.38 on only values that the resize changes are held against a range.
+    // Since 1.38, only changed values are checked against a LimitRange.
     limit_ranges(world, Some(old).filter(|_| world.minor() >= 38), new)?;
     if world.minor() >= 36 {
         node_size(world, new)?;
@@ -105,10 +105,10 @@ fn node_size(world: &World, pod: &Value) -> Result<(), Failure> {
         let why = format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}");
         return Err(refuse(&why).with_cause("UnsupportedPlatform", None));
     }
-    let room = world.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
+    let allocatable = world.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
     let want = resources::pod_requests(&pod["spec"]);
     let mut short = Vec::new();
-    for (what, asked, has) in [("cpu", want.cpu, room.cpu), ("memory", want.memory, room.memory)] {
+    for (what, asked, has) in [("cpu", want.cpu, allocatable.cpu), ("memory", want.memory, allocatable.memory)] {
         if asked > has {
             short.push(format!("{what}, requested: {asked}, allocatable: {has}"));
         }
@@ -120,7 +120,7 @@ fn node_size(world: &World, pod: &Value) -> Result<(), Failure> {
     Err(refuse(&why).with_cause("NodeCapacity", None))
 }
 
-/// `old`: what stays as it is there is not looked at.
+/// Values unchanged from `old` are not checked.
 fn limit_ranges(world: &World, old: Option<&Value>, pod: &Value) -> Result<(), Failure> {
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
     let mut faults = Vec::new();
@@ -168,7 +168,7 @@ fn container_limits(before: Option<&Value>, resources: &Value, rule: &Value, fau
     }
 }
 
-/// One number that a quota counts of a pod.
+/// A pod's usage of one quota resource.
 fn counted(name: &str, pod: &Value) -> Option<i64> {
     if name == "pods" || name == "count/pods" {
         return Some(1);

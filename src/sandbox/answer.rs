@@ -1,22 +1,20 @@
-//! What a server says when it says no: `Status` bodies with the codes, reasons and sentences of a real one.
-//! May not: decide anything.
+//! API errors: `Status` objects with the codes, reasons and messages of a real API server.
 
 use serde_json::{Value, json};
 
 use super::registry::Kind;
 
-/// A refusal, as the `Status` object that carries it.
+/// An API error.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
     /// HTTP status code.
     pub code: u16,
     /// `reason` of the `Status`, such as `Conflict`.
     pub reason: String,
-    /// The sentence.
     pub message: String,
     /// `details`, or null.
     pub details: Value,
-    /// Seconds for the header `Retry-After`.
+    /// The `Retry-After` header, in seconds.
     pub retry_after: Option<u32>,
 }
 
@@ -28,32 +26,31 @@ pub(super) struct Cause {
 }
 
 impl Cause {
-    pub(super) fn forbidden(field: impl Into<String>, sentence: &str) -> Self {
-        Self { reason: "FieldValueForbidden", message: format!("Forbidden: {sentence}"), field: field.into() }
+    pub(super) fn forbidden(field: impl Into<String>, detail: &str) -> Self {
+        Self { reason: "FieldValueForbidden", message: format!("Forbidden: {detail}"), field: field.into() }
     }
 
-    pub(super) fn invalid(field: impl Into<String>, value: &str, sentence: &str) -> Self {
+    pub(super) fn invalid(field: impl Into<String>, value: &str, detail: &str) -> Self {
         Self {
             reason: "FieldValueInvalid",
-            message: format!("Invalid value: {value:?}: {sentence}"),
+            message: format!("Invalid value: {value:?}: {detail}"),
             field: field.into(),
         }
     }
 
-    pub(super) fn required(field: impl Into<String>, sentence: &str) -> Self {
-        let message =
-            if sentence.is_empty() { "Required value".to_owned() } else { format!("Required value: {sentence}") };
+    pub(super) fn required(field: impl Into<String>, detail: &str) -> Self {
+        let message = if detail.is_empty() { "Required value".to_owned() } else { format!("Required value: {detail}") };
         Self { reason: "FieldValueRequired", message, field: field.into() }
     }
 }
 
 impl Failure {
-    /// A refusal with a code, a reason and a sentence, without details.
+    /// An error without details.
     pub fn new(code: u16, reason: &str, message: impl Into<String>) -> Self {
         Self { code, reason: reason.to_owned(), message: message.into(), details: Value::Null, retry_after: None }
     }
 
-    /// With the header `Retry-After`.
+    /// Sets the `Retry-After` header.
     #[must_use]
     pub fn retry_after(self, seconds: u32) -> Self {
         Self { retry_after: Some(seconds), ..self }
@@ -140,7 +137,7 @@ impl Failure {
         self
     }
 
-    /// The body.
+    /// The `Status` response body.
     pub fn body(&self) -> Value {
         let mut body = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",

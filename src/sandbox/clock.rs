@@ -1,5 +1,4 @@
-//! Time and identity inside the sandbox: a wall clock that moves with tokio's (so a paused clock moves the cluster's
-//! timestamps too) and identifiers that are the same in every run with the same seed.
+//! The sandbox's wall clock, which follows tokio's (including a paused one), and its seeded identifier generator.
 
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ impl Clock {
         self.at_start + self.started.elapsed()
     }
 
-    /// Now, in whole seconds, as objects carry it.
+    /// The current time in whole seconds, as object timestamps store it.
     pub(super) fn stamp(&self) -> String {
         seconds(self.wall())
     }
@@ -40,7 +39,7 @@ fn seconds(at: Timestamp) -> String {
     Timestamp::from_second(at.as_second()).unwrap_or(at).to_string()
 }
 
-/// A source of names and UIDs: splitmix64 over a counter, so that runs repeat.
+/// A deterministic generator of names and UIDs (splitmix64).
 #[derive(Debug)]
 pub(super) struct Ids(u64);
 
@@ -70,7 +69,7 @@ impl Ids {
         )
     }
 
-    /// Five letters, from the alphabet that Kubernetes uses for generated names.
+    /// A five-character `generateName` suffix.
     pub(super) fn suffix(&mut self) -> String {
         word(self.number(), 5)
     }
@@ -80,7 +79,8 @@ impl Ids {
     }
 }
 
-/// `length` letters of a number, in Kubernetes' alphabet without vowels and look-alikes.
+/// Encodes a number as `length` characters of the Kubernetes name alphabet, which omits vowels and confusable
+/// characters.
 pub(super) fn word(mut number: u64, length: usize) -> String {
     const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     (0..length)

@@ -1,5 +1,4 @@
-//! What a server fills in and refuses when it decodes an object: defaults, canonical quantities, required fields.
-//! Admission and resize rules are elsewhere.
+//! Defaulting and validation of decoded objects, including canonical quantities.
 
 use serde_json::{Value, json};
 
@@ -15,7 +14,7 @@ fn set(object: &mut Value, field: &str, value: impl Into<Value>) {
     }
 }
 
-/// Defaults of a new object, canonical quantities in any object.
+/// Applies defaults and canonicalizes quantities.
 pub(super) fn apply(kind: &Kind, object: &mut Value) -> Result<(), Failure> {
     match kind.plural {
         "pods" => {
@@ -102,7 +101,7 @@ fn pod_spec(spec: &mut Value) {
     }
 }
 
-/// A new pod, ready to be stored: defaults, `QoS` class, phase Pending.
+/// Prepares a new pod for storage: defaults, `QoS` class and phase `Pending`.
 pub(super) fn pod(pod: &mut Value) {
     pod_spec(&mut pod["spec"]);
     whole_pod::fill(&mut pod["spec"]);
@@ -112,7 +111,7 @@ pub(super) fn pod(pod: &mut Value) {
     pod["status"] = json!({"phase": "Pending", "qosClass": resources::qos(&pod["spec"])});
 }
 
-/// What a server finds wrong with the containers of a pod or template.
+/// Validates the containers of a pod or template.
 pub(super) fn check_containers(spec: &Value, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     if spec["containers"].as_array().is_none_or(Vec::is_empty) {
@@ -146,13 +145,13 @@ fn check_resources(resources: &Value, at: &str, causes: &mut Vec<Cause>) {
         let limit = resources["limits"].get(key).and_then(quantity::text_of);
         let (Some(request), Some(limit)) = (quantity::text_of(value), limit) else { continue };
         if quantity::nanos(&request) > quantity::nanos(&limit) {
-            let sentence = format!("must be less than or equal to {key} limit of {limit}");
-            causes.push(Cause::invalid(format!("{at}.resources.requests"), &request, &sentence));
+            let detail = format!("must be less than or equal to {key} limit of {limit}");
+            causes.push(Cause::invalid(format!("{at}.resources.requests"), &request, &detail));
         }
     }
 }
 
-/// What a server finds wrong with an object of a kind.
+/// Validates an object.
 pub(super) fn check(kind: &Kind, object: &Value) -> Result<(), Failure> {
     let causes = match kind.plural {
         "pods" => {
@@ -169,8 +168,8 @@ pub(super) fn check(kind: &Kind, object: &Value) -> Result<(), Failure> {
                 causes.insert(0, Cause::required("spec.selector", ""));
             } else if !selector.matches(&object["spec"]["template"]) {
                 let labels = object["spec"]["template"]["metadata"]["labels"].to_string();
-                let sentence = "`selector` does not match template `labels`";
-                causes.push(Cause::invalid("spec.template.metadata.labels", &labels, sentence));
+                let detail = "`selector` does not match template `labels`";
+                causes.push(Cause::invalid("spec.template.metadata.labels", &labels, detail));
             }
             causes
         }

@@ -1,4 +1,4 @@
-//! DELETE: preconditions, grace, finalizers, propagation. May not: take care of dependents (the garbage collector's).
+//! DELETE handlers: preconditions, grace periods, finalizers and propagation. The garbage collector deletes dependents.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::request::Ask;
 use super::storage::Key;
 use super::world::{World, is_deleting};
 
-/// The options of a deletion. A body replaces the query: a server reads `dryRun` of the URL only when there is no body.
+/// `DeleteOptions`. As on a real server, query parameters such as `dryRun` are ignored if the request has a body.
 pub(super) struct Options {
     pub grace: Option<u64>,
     pub uid: Option<String>,
@@ -22,17 +22,17 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn of(ask: &Ask) -> Result<Self, Failure> {
-        if ask.body.is_empty() {
+    pub(super) fn of(req: &Ask) -> Result<Self, Failure> {
+        if req.body.is_empty() {
             return Ok(Self {
-                grace: ask.param("gracePeriodSeconds").and_then(|g| g.parse().ok()),
+                grace: req.param("gracePeriodSeconds").and_then(|g| g.parse().ok()),
                 uid: None,
                 version: None,
-                dry_run: ask.dry_run("DeleteOptions")?,
-                propagation: ask.param("propagationPolicy").map(str::to_owned),
+                dry_run: req.dry_run("DeleteOptions")?,
+                propagation: req.param("propagationPolicy").map(str::to_owned),
             });
         }
-        Ok(Self::of_object(&ask.object()?))
+        Ok(Self::of_object(&req.object()?))
     }
 
     pub(super) fn of_object(options: &Value) -> Self {
@@ -46,7 +46,7 @@ impl Options {
         }
     }
 
-    /// Refuses when the object is not the one that was meant.
+    /// Checks the UID and resourceVersion preconditions.
     pub(super) fn check(&self, kind: &Kind, object: &Value) -> Result<(), Failure> {
         let meta = &object["metadata"];
         let (name, text) = (meta["name"].as_str().unwrap_or_default(), |v: &Value| v.as_str().unwrap_or("").to_owned());
@@ -74,10 +74,10 @@ impl Options {
     }
 }
 
-pub(super) fn delete(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
-    let options = Options::of(ask)?;
-    let kind = ask.target.kind;
-    let key = (ask.target.space().to_owned(), ask.target.name().to_owned());
+pub(super) fn delete(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+    let options = Options::of(req)?;
+    let kind = req.target.kind;
+    let key = (req.target.space().to_owned(), req.target.name().to_owned());
     let object = world.get(kind, &key).ok_or_else(|| Failure::not_found(kind, &key.1))?;
     options.check(kind, &object)?;
     if !options.dry_run {
@@ -96,12 +96,12 @@ pub(super) fn delete(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
     Ok(Reply::Object { code: 200, object })
 }
 
-pub(super) fn delete_collection(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
-    let options = Options::of(ask)?;
-    let Reply::List { items, metadata } = reads::list(world, ask)? else { return Err(Failure::no_such_resource()) };
+pub(super) fn delete_collection(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+    let options = Options::of(req)?;
+    let Reply::List { items, metadata } = reads::list(world, req)? else { return Err(Failure::no_such_resource()) };
     if !options.dry_run {
         for item in &items {
-            start(world, ask.target.kind, &super::world::key_of(item), options.grace);
+            start(world, req.target.kind, &super::world::key_of(item), options.grace);
         }
     }
     Ok(Reply::List { items, metadata })
@@ -119,7 +119,7 @@ fn orphan(world: &mut World, owner: &Value) {
     }
 }
 
-/// Begins the end of an object: at once, or when its grace period or its finalizers are over.
+/// Deletes an object immediately, or marks it for deletion if it has a grace period or finalizers.
 pub(super) fn start(world: &mut World, kind: &'static Kind, key: &Key, grace: Option<u64>) {
     if kind.id == PODS.id {
         pod_gracefully(world, key, grace);
@@ -142,13 +142,13 @@ pub(super) fn start(world: &mut World, kind: &'static Kind, key: &Key, grace: Op
     });
 }
 
-/// Begins the graceful end of a pod; a pod without a node, ended, or with no grace goes at once.
+/// Starts a pod's graceful deletion. An unscheduled or terminated pod has no grace period.
 pub(super) fn pod_gracefully(world: &mut World, key: &Key, grace: Option<u64>) {
     let Some(pod) = world.get(&PODS, key) else { return };
     let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
-    let usual = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
-    let homeless = pod["spec"]["nodeName"].is_null();
-    let grace = if ended || homeless { 0 } else { grace.unwrap_or(usual) };
+    let default_grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
+    let unscheduled = pod["spec"]["nodeName"].is_null();
+    let grace = if ended || unscheduled { 0 } else { grace.unwrap_or(default_grace) };
     let finalizers = pod["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
     if grace == 0 && !finalizers {
         world.remove(&PODS, key);

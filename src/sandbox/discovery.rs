@@ -1,4 +1,4 @@
-//! What the server says of itself: groups, resources, version. May not: read objects.
+//! API discovery: groups, resources and version.
 
 use std::collections::BTreeMap;
 

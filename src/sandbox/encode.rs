@@ -1,4 +1,4 @@
-//! The form of an answer: whole objects, only their metadata, or a table for kubectl. May not: choose what is answered.
+//! Response encoding: full objects, metadata only, or a table for kubectl.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::registry::Kind;
 use super::table;
 
-/// What the client accepts.
+/// The response format that the client requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     Whole,
@@ -28,7 +28,7 @@ impl Form {
         }
     }
 
-    /// Writes one object, as an answer or as the object of a watch line.
+    /// Encodes one object for a response or a watch event.
     pub(super) fn write_one(self, kind: &Kind, object: &Value, now: i64, out: &mut Vec<u8>) {
         let is_status = object["kind"] == "Status";
         let form = if is_status { Self::Whole } else { self };
@@ -41,14 +41,14 @@ impl Form {
                 serde_json::to_writer(&mut *out, &table::of(kind, std::iter::once(object), &meta, with_object, now))
             }
         };
-        result.expect("a JSON value goes into a vector");
+        result.expect("serializing JSON to a Vec cannot fail");
     }
 
-    /// Writes a list.
+    /// Encodes a list.
     pub(super) fn write_list(self, kind: &Kind, items: &[Arc<Value>], metadata: &Value, now: i64, out: &mut Vec<u8>) {
         if let Self::Table { with_object } = self {
             let table = table::of(kind, items.iter().map(AsRef::as_ref), metadata, with_object, now);
-            serde_json::to_writer(out, &table).expect("a JSON value goes into a vector");
+            serde_json::to_writer(out, &table).expect("serializing JSON to a Vec cannot fail");
             return;
         }
         let (list_kind, version) = match self {

@@ -1,4 +1,4 @@
-//! `pods/NAME/eviction`: deletes a pod if its budgets allow it.
+//! The `pods/NAME/eviction` subresource: deletes a pod if its PDB allows it.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use super::request::Ask;
 use super::storage::Key;
 use super::world::{World, health, is_deleting};
 
-pub(super) fn evict(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
-    let body = ask.object()?;
+pub(super) fn evict(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+    let body = req.object()?;
     let mut options = Options::of_object(&body["deleteOptions"]);
-    options.dry_run |= ask.dry_run("CreateOptions")?;
-    let key = (ask.target.space().to_owned(), ask.target.name().to_owned());
+    options.dry_run |= req.dry_run("CreateOptions")?;
+    let key = (req.target.space().to_owned(), req.target.name().to_owned());
     let pod = world.get(&PODS, &key).ok_or_else(|| Failure::not_found(&PODS, &key.1))?;
     options.check(&PODS, &pod)?;
     let counts = health(&pod).alive && pod["status"]["phase"] == "Running" && !is_deleting(&pod);
@@ -31,7 +31,7 @@ pub(super) fn evict(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
     Ok(Reply::Object { code: 201, object: Arc::new(done) })
 }
 
-/// Takes one disruption from each budget of the pod, or says which one has none left.
+/// Consumes one disruption from the pod's PDB, or returns the rejection.
 fn spend(world: &mut World, key: &Key, pod: &Value, dry_run: bool) -> Result<(), Failure> {
     let budgets: Vec<Key> = world
         .store
@@ -45,7 +45,7 @@ fn spend(world: &mut World, key: &Key, pod: &Value, dry_run: bool) -> Result<(),
         return Err(Failure::new(500, "InternalError", message));
     }
     let Some(name) = budgets.first() else { return Ok(()) };
-    // The controller may not have looked since the last change.
+    // The PDB's status may be stale.
     budget::sync(world, name);
     let Some(stored) = world.get(&BUDGETS, name) else { return Ok(()) };
     let status = &stored["status"];

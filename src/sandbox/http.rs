@@ -1,4 +1,4 @@
-//! The sandbox on a socket: plain HTTP for kubectl, the demo and the binary, and the kubeconfig that leads to it.
+//! The sandbox's plain HTTP listener and its kubeconfig, for kubectl, the demo and binary tests.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use super::Sandbox;
 use super::interceptor::ConnectionLost;
 
-/// A server that runs until this is dropped.
+/// A running listener, stopped on drop.
 #[derive(Debug)]
 pub struct Served {
     address: SocketAddr,
@@ -20,12 +20,12 @@ pub struct Served {
 }
 
 impl Served {
-    /// Where it listens.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// A kubeconfig that leads here.
+    /// A kubeconfig for this listener.
     pub fn kubeconfig(&self) -> String {
         kubeconfig(self.address)
     }
@@ -53,7 +53,7 @@ pub fn kubeconfig(address: SocketAddr) -> String {
     )
 }
 
-/// Listens on an address (port 0: any) and serves until the result is dropped.
+/// Serves on `address` until the result is dropped. Port 0 picks a free port.
 pub(super) async fn serve(sandbox: Sandbox, address: SocketAddr) -> std::io::Result<Served> {
     let listener = TcpListener::bind(address).await?;
     let address = listener.local_addr()?;
@@ -74,7 +74,7 @@ pub(super) async fn serve(sandbox: Sandbox, address: SocketAddr) -> std::io::Res
 }
 
 async fn connection(sandbox: Sandbox, socket: tokio::net::TcpStream) {
-    // Small answers must not wait for each other.
+    // Disable Nagle's algorithm, which delays small responses.
     let _ = socket.set_nodelay(true);
     let service = service_fn(move |request: http::Request<Incoming>| {
         let sandbox = sandbox.clone();
@@ -84,6 +84,6 @@ async fn connection(sandbox: Sandbox, socket: tokio::net::TcpStream) {
             sandbox.handle(http::Request::from_parts(parts, body)).await
         }
     });
-    // An error here is a client that went away, or a connection that an interceptor broke.
+    // An error means that the client disconnected or an interceptor dropped the connection.
     let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service).await;
 }

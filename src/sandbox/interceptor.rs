@@ -1,5 +1,5 @@
-//! The request log and the hook that tests put between client and server: it sees each request before it is handled
-//! and after, and can fail it, delay it, lose it or lose its answer. May not: know what a request means.
+//! The request log and fault injection. An interceptor sees each request before and after it is handled, and can fail,
+//! delay or drop the request or its response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,31 +8,30 @@ use bytes::Bytes;
 
 use super::answer::Failure;
 
-/// When the hook is called.
+/// When the interceptor is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The request has arrived and nothing was done.
+    /// Before the request is handled.
     Before,
-    /// The request was handled (its writes are stored) and the answer, with this status, was not sent yet.
+    /// After the request's writes are stored, and before the response with this status is sent.
     After(u16),
 }
 
-/// One request, as the log keeps it and the hook sees it.
+/// A logged request.
 #[derive(Clone, Debug)]
 pub struct Seen {
-    /// Number of the request, from 1.
+    /// Sequence number, starting at 1.
     pub number: u64,
     /// HTTP method.
     pub method: String,
     /// Path without the query.
     pub path: String,
-    /// Query, still encoded.
+    /// The percent-encoded query.
     pub query: String,
     /// `User-Agent`.
     pub user_agent: String,
-    /// Body.
     pub body: Bytes,
-    /// Status of the answer; 0 while there is none.
+    /// The response status; 0 until there is one.
     pub status: u16,
 }
 
@@ -42,46 +41,45 @@ impl Seen {
         self.query.split('&').any(|pair| matches!(pair, "watch=true" | "watch=1"))
     }
 
-    /// Whether the request writes (not GET, and not an access review).
+    /// Whether the request is a write, excluding access reviews and dry runs.
     pub fn is_write(&self) -> bool {
         self.method != "GET" && !self.path.ends_with("accessreviews") && !self.query.contains("dryRun=All")
     }
 }
 
-/// What the hook makes of a request.
+/// The fault to inject into a request.
 #[derive(Clone, Debug)]
 pub enum Fault {
-    /// Nothing: it goes on.
     None,
-    /// It goes on after this time.
+    /// Delay the request or response.
     Delay(Duration),
-    /// This answer goes out instead.
+    /// Return this error instead.
     Answer(Failure),
-    /// The answer's body ends in the middle, after it was handled.
+    /// Handle the request, then truncate the response body.
     Cut,
-    /// The watch that is opened ends after this time, like this. Nothing happens to other requests.
+    /// End a watch after this time. Other requests are unaffected.
     End(Duration, WatchEnd),
-    /// The connection breaks without an answer.
+    /// Drop the connection without a response.
     Drop,
-    /// No answer ever comes.
+    /// Never respond.
     Hang,
 }
 
-/// How a watch ends before its time.
+/// How an injected fault ends a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WatchEnd {
-    /// Without a word.
+    /// The stream closes cleanly.
     Closed,
-    /// In the middle of a line.
+    /// The stream closes in the middle of an event.
     HalfLine,
-    /// With the event that its version is too old.
+    /// With a 410 `Expired` error event.
     Expired,
 }
 
-/// A hook, called for each request and phase.
+/// A callback for each request and phase.
 pub type Interceptor = Arc<dyn Fn(Phase, &Seen) -> Fault + Send + Sync>;
 
-/// The connection broke, as an interceptor wished.
+/// An interceptor dropped the connection.
 #[derive(Debug, thiserror::Error)]
 #[error("connection reset by the sandbox")]
 pub struct ConnectionLost;

@@ -1,5 +1,4 @@
-//! The simulated kubelets: what each knows of its pods, and the life of a pod from binding to its end.
-//! Resizing is in `kubelet_resize`, rendering of status in `kubelet_status`, misbehaviour in `kubelet_faults`.
+//! The simulated kubelets: per-node and per-pod state, and the pod lifecycle from binding to deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +12,7 @@ use super::storage::Key;
 use super::world::{Work, World, is_deleting};
 use super::{kubelet_faults, kubelet_resize, kubelet_startup, kubelet_status};
 
-/// Something a kubelet does later. The number is the pod's resize epoch: a timer of an older epoch is void.
+/// A delayed action. A `u64` is the pod's resize epoch; timers from older epochs are ignored.
 #[derive(Clone, Debug)]
 pub(super) enum Timer {
     Start(String),
@@ -32,13 +31,13 @@ pub(super) enum Timer {
     },
     Recover(String, u64),
     Room(String),
-    /// A node was silent for so long that the cluster calls it not ready.
+    /// The node monitor grace period has expired.
     Lost(String),
-    /// A controller looks again.
+    /// Requeues a controller's work item.
     Queue(Work),
 }
 
-/// How long a kubelet may be silent before its node is called not ready.
+/// How long after its kubelet stops a node is marked not ready.
 const SILENT_FOR: Duration = Duration::from_secs(40);
 
 impl Timer {
@@ -60,7 +59,7 @@ impl Timer {
     }
 }
 
-/// What a container is doing, as `state` and `lastState` show it.
+/// A container's `state` or `lastState`.
 #[derive(Clone, Debug)]
 pub(super) enum ContainerState {
     Waiting { reason: &'static str, message: String },
@@ -68,7 +67,7 @@ pub(super) enum ContainerState {
     Terminated(Value),
 }
 
-/// One long-running container as its kubelet knows it.
+/// The kubelet's state for a container or sidecar.
 #[derive(Clone, Debug)]
 pub(super) struct ContainerRun {
     pub name: String,
@@ -81,15 +80,15 @@ pub(super) struct ContainerRun {
     /// It has not finished starting, so it cannot be ready.
     pub starting: bool,
     pub ready: bool,
-    /// What the kubelet has admitted.
+    /// The resources that the kubelet has admitted.
     pub allocated: Value,
-    /// What the runtime has.
+    /// The resources that the runtime has applied.
     pub actual: Value,
-    /// What it was started with, before any resize.
+    /// The resources at pod start, before any resize.
     pub born: Value,
 }
 
-/// A resize that waits (`PodResizePending`).
+/// The `PodResizePending` condition.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Pending {
     pub reason: &'static str,
@@ -98,7 +97,7 @@ pub(super) struct Pending {
     pub since: String,
 }
 
-/// A resize under way (`PodResizeInProgress`).
+/// The `PodResizeInProgress` condition.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Progress {
     pub generation: i64,
@@ -106,14 +105,14 @@ pub(super) struct Progress {
     pub since: String,
 }
 
-/// One pod as its kubelet knows it.
+/// The kubelet's state for a pod.
 #[derive(Clone, Debug)]
 pub(super) struct PodRun {
     pub key: Key,
     pub uid: String,
     pub node: String,
     pub containers: Vec<ContainerRun>,
-    /// What the kubelet has admitted of what the pod asks for as a whole; null where it does not.
+    /// The admitted pod-level resources, or null.
     pub own: Value,
     pub started: bool,
     pub start_time: String,
@@ -127,13 +126,13 @@ pub(super) struct PodRun {
     pub crashes: u32,
     /// The memory limit of the pod-level cgroup, if a resize did not update it.
     pub stale_memory_limit: Option<i64>,
-    /// What the kubelet counts for it: the larger of allocated and actual.
+    /// The requests that the kubelet counts: the maximum of allocated and actual.
     pub used: Amounts,
-    /// What the scheduler counts for it: also what is desired, unless infeasible.
+    /// The requests that the scheduler counts: also includes the desired ones, unless they are infeasible.
     pub reserved: Amounts,
 }
 
-/// One node.
+/// The kubelet's state for a node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeRun {
     pub allocatable: Amounts,
@@ -178,7 +177,7 @@ impl Kubelets {
         run.taints = node["spec"]["taints"].clone();
     }
 
-    /// Drops a pod and answers the node that has its room back.
+    /// Removes a pod and returns the node whose capacity was freed.
     pub(super) fn forget(&mut self, uid: &str) -> Option<String> {
         let run = self.pods.remove(uid)?;
         let node = self.nodes.get_mut(&run.node)?;
@@ -190,7 +189,7 @@ impl Kubelets {
     }
 }
 
-/// A pod with a node has changed: its kubelet reads it.
+/// Syncs a bound pod that has changed.
 pub(super) fn read(world: &mut World, key: &Key) {
     let Some(pod) = world.get(&PODS, key) else { return };
     let uid = pod["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
@@ -258,7 +257,7 @@ fn admit(world: &mut World, key: &Key, uid: &str, pod: &Value) {
     }
 }
 
-/// Counts again what a pod takes of its node; room that became free is offered to those who wait for it.
+/// Recomputes a pod's usage of its node. Freed capacity triggers deferred resizes and pending pods.
 pub(super) fn recount(world: &mut World, uid: &str, pod: &Value) {
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
     let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
@@ -286,7 +285,7 @@ pub(super) fn recount(world: &mut World, uid: &str, pod: &Value) {
     }
 }
 
-/// Does what is due, unless the node is not ready: then it waits for it.
+/// Runs a timer, or parks it until the pod's node is ready.
 pub(super) fn fire(world: &mut World, timer: Timer) {
     if let Some(uid) = timer.uid() {
         let Some(run) = world.kubelets.pods.get(uid) else { return };
@@ -364,7 +363,7 @@ fn ready(world: &mut World, uid: &str) {
     kubelet_status::write(world, uid);
 }
 
-/// The containers of a deleted pod have ended: the object goes.
+/// Removes a deleted pod whose containers have stopped, unless it has finalizers.
 fn stopped(world: &mut World, uid: &str) {
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
     let key = run.key.clone();
@@ -377,7 +376,7 @@ fn stopped(world: &mut World, uid: &str) {
     }
 }
 
-/// A kubelet stops: for a while only its silence tells.
+/// Stops a kubelet. The node still appears ready until the grace period expires.
 pub(super) fn stop(world: &mut World, name: &str) {
     if let Some(node) = world.kubelets.nodes.get_mut(name) {
         node.ready = false;
@@ -385,7 +384,7 @@ pub(super) fn stop(world: &mut World, name: &str) {
     }
 }
 
-/// Sets a node ready or not. A node that is not ready does nothing; its pods lose their readiness.
+/// Sets a node's readiness. On a node that is not ready, the kubelet is idle and the pods are unready.
 pub(super) fn set_node_ready(world: &mut World, name: &str, ready: bool) {
     let now = world.clock.stamp();
     let key = (String::new(), name.to_owned());
@@ -408,12 +407,12 @@ pub(super) fn set_node_ready(world: &mut World, name: &str, ready: bool) {
     }
 }
 
-/// Writes an event about a pod, as the kubelet's recorder does.
+/// Records a kubelet event for a pod.
 pub(super) fn event(world: &mut World, pod: &Value, kind: &str, reason: &str, message: &str) {
     event_by(world, "kubelet", pod, kind, reason, message);
 }
 
-/// The same by another component.
+/// Records an event from component `by`.
 pub(super) fn event_by(world: &mut World, by: &str, pod: &Value, kind: &str, reason: &str, message: &str) {
     let (meta, now) = (&pod["metadata"], world.clock.stamp());
     let (namespace, pod_name) = (meta["namespace"].as_str().unwrap_or_default(), meta["name"].as_str());

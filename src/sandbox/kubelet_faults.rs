@@ -1,5 +1,5 @@
-//! Containers that end: crashes and OOM kills after a resize, and ends on purpose. A pod whose values are back to those
-//! it was born with is healthy again. May not: decide about resizes.
+//! Container terminations: crashes and OOM kills after a resize, and regular stops. A pod recovers when it returns to
+//! its initial resources.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::resources;
 use super::rules::Behaviour;
 use super::world::World;
 
-/// The kubelet's first crash-loop wait, doubled with each crash up to the maximum.
+/// The initial crash-loop backoff; doubles with each crash.
 const BACKOFF: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_mins(5);
 
@@ -21,7 +21,7 @@ fn changed_since_birth(run: &PodRun) -> bool {
     run.containers.iter().any(|c| !resources::same(&c.allocated, &c.born))
 }
 
-/// After a resize was actuated: arms the faults of the pod, or heals it.
+/// Schedules the pod's configured faults after a resize, or lets it recover.
 pub(super) fn after_resize(world: &mut World, uid: &str, behaviour: &Behaviour) {
     let now = world.clock.stamp();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
@@ -64,7 +64,7 @@ fn heal(run: &mut PodRun, now: &str, behaviour: &Behaviour) {
     }
 }
 
-/// A container ends by itself: the first time it starts again at once, then it waits longer and longer.
+/// Crashes a container. The first restart is immediate; later ones back off.
 pub(super) fn crash(world: &mut World, uid: &str, epoch: u64, oom: bool) {
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
     if run.epoch != epoch || run.stopping {
@@ -118,7 +118,7 @@ fn again(world: &mut World, uid: &str, epoch: u64, oom: bool) {
     }
 }
 
-/// The wait after a crash is over: the container starts, to crash again.
+/// Restarts a container after its backoff and schedules the next crash.
 pub(super) fn recover(world: &mut World, uid: &str, epoch: u64) {
     let now = world.clock.stamp();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
@@ -139,7 +139,7 @@ pub(super) fn recover(world: &mut World, uid: &str, epoch: u64) {
     kubelet_status::write(world, uid);
 }
 
-/// Ends one container, without writing the status.
+/// Terminates one container without writing the status.
 pub(super) fn terminate(world: &mut World, uid: &str, index: usize, reason: &str, code: i32) {
     let now = world.clock.stamp();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
@@ -153,7 +153,7 @@ pub(super) fn terminate(world: &mut World, uid: &str, index: usize, reason: &str
         "finishedAt": now, "containerID": container.id}));
 }
 
-/// Ends every container of a pod that stays in the API because of a finalizer.
+/// Terminates all containers of a pod whose object remains.
 pub(super) fn end(world: &mut World, uid: &str) {
     let count = world.kubelets.pods.get(uid).map_or(0, |r| r.containers.len());
     for index in 0..count {

@@ -1,5 +1,5 @@
-//! In-place resize on a simulated node: admit, defer or refuse, then change the containers. The order of the status
-//! writes is that of a real kubelet: first the new generation with the old resources, then the new resources.
+//! In-place resize in the simulated kubelet: admission, then actuation. Like a real kubelet, it first reports the new
+//! generation with the old resources, then the new resources.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use super::rules::Behaviour;
 use super::world::World;
 use super::{kubelet_faults, kubelet_status, preemption};
 
-/// How long after room became free the waiting resizes are looked at again (0.15 s was seen).
+/// Delay before deferred resizes are retried after capacity is freed. A real kubelet took 0.15 s.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// How long pods that are ended for a resize have to leave before it is said to wait.
+/// How long preempted pods have to terminate before the resize is reported as deferred.
 const LEAVES_WITHIN: Duration = Duration::from_secs(1);
 
 enum Admission {
@@ -24,7 +24,7 @@ enum Admission {
     Waits(&'static str, String),
 }
 
-/// The kubelet compares what is wanted with what it has allocated, and decides.
+/// Compares desired with allocated resources, and admits, defers or rejects the resize.
 pub(super) fn see(world: &mut World, uid: &str) {
     let Some(run) = world.kubelets.pods.get(uid) else { return };
     if run.stopping || !run.started {
@@ -51,11 +51,11 @@ pub(super) fn see(world: &mut World, uid: &str) {
             kubelet_status::write(world, uid);
         }
         Admission::Waits(reason, message) => {
-            let news = run.pending.as_ref().is_none_or(|p| (p.reason, &p.message) != (reason, &message));
+            let changed = run.pending.as_ref().is_none_or(|p| (p.reason, &p.message) != (reason, &message));
             let since = run.pending.take().filter(|p| p.reason == reason).map_or(now, |p| p.since);
             run.pending = Some(Pending { reason, message: message.clone(), generation, since });
             kubelet_status::write(world, uid);
-            if news && minor != 34 {
+            if changed && minor != 34 {
                 let tail = tail(&pod, shown(world, generation), Some(&message));
                 let name = format!("Resize{reason}");
                 kubelet::event(world, &pod, "Warning", &name, &format!("Pod resize {reason}: {tail}"));
@@ -134,7 +134,7 @@ fn allocate(world: &mut World, uid: &str, pod: &Value, generation: i64, behaviou
     world.after(behaviour.actuation_delay, Timer::Actuate(uid.to_owned(), epoch));
 }
 
-/// The runtime is asked to make the containers what was allocated.
+/// Applies the allocated resources to the containers.
 pub(super) fn actuate(world: &mut World, uid: &str, epoch: u64) {
     let Some(run) = world.kubelets.pods.get(uid) else { return };
     if run.epoch != epoch || run.stopping {
@@ -186,7 +186,7 @@ fn needs_restart(run: &PodRun, pod: &Value, index: usize) -> bool {
     })
 }
 
-/// Why the kubelet does not lower the memory limits, in its words.
+/// The kubelet's error for a memory limit below current usage.
 fn refusal(run: &PodRun, pod: &Value, usage: i64, minor: u32) -> Option<String> {
     let mut parts = Vec::new();
     if minor < 36 {
@@ -210,8 +210,8 @@ fn refusal(run: &PodRun, pod: &Value, usage: i64, minor: u32) -> Option<String> 
     }
 }
 
-/// The limit of the whole pod may be named too, where every container has one. Both forms were seen on 1.34 and 1.37;
-/// here each version keeps to one, so that both are tried.
+/// The pod-level variant of the error, possible if every container has a limit. Real 1.34 and 1.37 kubelets emit both
+/// forms; the sandbox uses one per version so that both are tested.
 fn pod_refusal(run: &PodRun, usage: i64) -> Option<String> {
     let total = |of: fn(&ContainerRun) -> &Value| -> Option<i64> {
         run.containers.iter().map(|c| resources::amount(of(c), "limits", "memory")).sum()
@@ -222,7 +222,7 @@ fn pod_refusal(run: &PodRun, usage: i64) -> Option<String> {
     refused.then(|| format!("attempting to set pod memory limit ({new}) below current usage ({usage})"))
 }
 
-/// The refusal reaches the status.
+/// Reports an actuation error in the status.
 pub(super) fn refused(world: &mut World, uid: &str, epoch: u64, message: &str) {
     let minor = world.minor();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
@@ -241,7 +241,7 @@ pub(super) fn refused(world: &mut World, uid: &str, epoch: u64, message: &str) {
     }
 }
 
-/// Containers that were killed for a resize run again.
+/// Restarts the containers that were stopped for a resize.
 pub(super) fn restarted(world: &mut World, uid: &str) {
     let now = world.clock.stamp();
     let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
@@ -291,7 +291,7 @@ fn complete(world: &mut World, uid: &str) {
     kubelet_status::write(world, uid);
 }
 
-/// What a runtime plugin that rounds would report.
+/// Simulates a runtime plugin that rounds values.
 fn diverge(actual: &mut Value) {
     for section in ["requests", "limits"] {
         if let Some(cpu) = resources::amount(actual, section, "cpu") {
@@ -303,15 +303,15 @@ fn diverge(actual: &mut Value) {
     }
 }
 
-/// A node has more room than before: those who wait for it are looked at again.
+/// Schedules a retry of a node's deferred resizes after capacity was freed.
 pub(super) fn room_changed(world: &mut World, node: &str) {
     if world.kubelets.nodes.get(node).is_some_and(|n| !n.deferred.is_empty()) {
         world.after(RETRY, Timer::Room(node.to_owned()));
     }
 }
 
-/// Looks at the Deferred resizes of a node in the kubelet's order: those that grow nothing, then priority, then
-/// Guaranteed before Burstable, then the longest waiting.
+/// Retries a node's deferred resizes in the kubelet's order: non-increasing first, then by priority, then Guaranteed
+/// before Burstable, then longest waiting.
 pub(super) fn offer_room(world: &mut World, node: &str) {
     let Some(run) = world.kubelets.nodes.get(node) else { return };
     let mut waiting: Vec<_> = run
@@ -333,7 +333,7 @@ pub(super) fn offer_room(world: &mut World, node: &str) {
     }
 }
 
-/// Events before 1.35 do not name the generation.
+/// Events include the generation only since 1.35.
 fn shown(world: &World, generation: i64) -> Option<i64> {
     (world.minor() >= 35).then_some(generation)
 }

@@ -1,4 +1,4 @@
-//! Pod status as a kubelet writes it: from what it knows of the pod to the JSON of `status`. May not: decide.
+//! Conversion of the kubelet's pod state to the pod's `status`.
 
 use serde_json::{Map, Value, json};
 
@@ -7,12 +7,12 @@ use super::registry::PODS;
 use super::resources;
 use super::world::{World, condition};
 
-/// Writes the status of a pod as its kubelet knows it.
+/// Writes a pod's status.
 pub(super) fn write(world: &mut World, uid: &str) {
     write_with_node(world, uid, true);
 }
 
-/// The same, with the readiness of the node taken into account.
+/// Writes a pod's status, given its node's readiness.
 pub(super) fn write_with_node(world: &mut World, uid: &str, node_ready: bool) {
     let Some(run) = world.kubelets.pods.get(uid) else { return };
     let Some(pod) = world.get(&PODS, &run.key) else { return };
@@ -123,7 +123,7 @@ fn container_status(run: &ContainerRun) -> Value {
     if !run.id.is_empty() {
         status["containerID"] = run.id.clone().into();
         status["allocatedResources"] = run.allocated.get("requests").cloned().unwrap_or_else(|| json!({}));
-        // A container that does not run reports what is allocated, as the kubelet does.
+        // Like a real kubelet, report the allocated resources for a container that is not running.
         status["resources"] = if running { run.actual.clone() } else { run.allocated.clone() };
     }
     status

@@ -1,5 +1,4 @@
-//! Server-side apply with field managers, for the resources whose writers tell each other apart by it: who owns which
-//! field, what a conflict is, and what goes when its owner no longer sends it. Pure functions over JSON.
+//! Server-side apply for the lifecycle API: field ownership, conflicts and removal of omitted fields.
 
 use std::collections::BTreeSet;
 
@@ -7,23 +6,23 @@ use serde_json::{Map, Value, json};
 
 use super::answer::{Cause, Failure};
 
-/// One way to a field, in the steps of `fieldsV1`: `f:NAME`, `k:{"KEY":"VALUE"}` and `.` for a list's item itself.
+/// A field path in `fieldsV1` syntax: `f:NAME`, `k:{"KEY":"VALUE"}`, and `.` for a list item itself.
 type Path = Vec<String>;
 type Fields = BTreeSet<Path>;
 
-/// Who writes.
+/// The field manager of a write.
 pub(super) struct Writer {
     pub manager: String,
     /// `Apply` or `Update`.
     pub operation: &'static str,
     pub subresource: Option<String>,
     pub api_version: String,
-    /// Now, in whole seconds.
+    /// The current time in whole seconds.
     pub time: String,
 }
 
 impl Writer {
-    /// Its entry of `managedFields`, without the fields.
+    /// Its `managedFields` entry, without the fields.
     pub(super) fn entry(&self) -> Value {
         let mut entry = json!({"manager": self.manager, "operation": self.operation, "apiVersion": self.api_version,
             "time": self.time, "fieldsType": "FieldsV1"});
@@ -34,7 +33,7 @@ impl Writer {
     }
 }
 
-/// How the lists of these resources merge: by a key, item by item or (true) field by field; others are replaced.
+/// A list's merge key, and whether its items merge field by field. Lists without a key are atomic.
 fn list(field: &str) -> Option<(&'static str, bool)> {
     Some(match field {
         "ownerReferences" => ("uid", false),
@@ -45,9 +44,9 @@ fn list(field: &str) -> Option<(&'static str, bool)> {
     })
 }
 
-/// What one manager owns.
+/// The fields that one manager owns.
 struct Entry {
-    /// The entry of `managedFields`, without its fields.
+    /// The `managedFields` entry, without its fields.
     head: Value,
     fields: Fields,
 }
@@ -59,7 +58,7 @@ impl Entry {
             && self.head["subresource"].as_str() == writer.subresource.as_deref()
     }
 
-    /// As the server names it in a conflict.
+    /// The manager as a conflict message names it.
     fn shown(&self) -> String {
         let manager = &self.head["manager"];
         let sub = self.head["subresource"].as_str().map_or(String::new(), |sub| format!(" with subresource {sub:?}"));
@@ -69,8 +68,8 @@ impl Entry {
     }
 }
 
-/// The object after an apply, with its `managedFields`. Refuses with 409 when another manager owns a field that would
-/// change, unless forced.
+/// The object after an apply, with updated `managedFields`. Returns 409 if it changes another manager's field without
+/// `force`.
 pub(super) fn apply(live: &Value, applied: &Value, writer: &Writer, force: bool) -> Result<Value, Failure> {
     let applied = counted(applied, writer.subresource.as_deref());
     let sent = fields_of(&applied);
@@ -92,7 +91,7 @@ pub(super) fn apply(live: &Value, applied: &Value, writer: &Writer, force: bool)
     let owned = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
     let others: Fields = entries.iter().flat_map(|e| e.fields.iter().cloned()).collect();
     let gone: Vec<&Path> = owned.iter().flatten().filter(|p| !sent.contains(*p) && !others.contains(*p)).collect();
-    // Whole items before their fields: without its key an item is not found again.
+    // Remove whole items first: an item cannot be found once its key field is gone.
     for path in gone.iter().filter(|p| is_item(p)).chain(gone.iter().filter(|p| !is_item(p))) {
         remove(&mut merged, path);
     }
@@ -104,7 +103,7 @@ pub(super) fn apply(live: &Value, applied: &Value, writer: &Writer, force: bool)
     Ok(merged)
 }
 
-/// Notes a creation or an ordinary write: what it changed is its manager's now, and nobody else's.
+/// Records a create or update. Its manager becomes the sole owner of the changed fields.
 pub(super) fn note(old: Option<&Value>, new: &mut Value, writer: &Writer) {
     let sub = writer.subresource.as_deref();
     let before = old.map_or(Value::Null, |old| counted(old, sub));
@@ -123,7 +122,7 @@ pub(super) fn note(old: Option<&Value>, new: &mut Value, writer: &Writer) {
     write(new, entries);
 }
 
-/// The part of a written object that this endpoint takes, without what names the object.
+/// The part of an object that this endpoint accepts, without identifying metadata.
 fn counted(object: &Value, subresource: Option<&str>) -> Value {
     let mut part = Map::new();
     if subresource == Some("status") {
@@ -145,11 +144,11 @@ fn is_item(path: &Path) -> bool {
     path.last().is_some_and(|step| step == "." || step.starts_with("k:"))
 }
 
-/// The leaves of an object.
+/// The paths of an object's leaf fields.
 fn fields_of(object: &Value) -> Fields {
     let mut found = Fields::new();
     leaves(object, "", &mut Vec::new(), &mut found);
-    // An empty or absent part is owned by nobody.
+    // An empty or absent top-level section has no owner.
     found.retain(|path| path.len() > 1);
     found
 }
@@ -189,7 +188,7 @@ fn place(items: &[Value], step: &str) -> Option<usize> {
     items.iter().position(|item| key.iter().all(|(name, value)| item.get(name) == Some(value)))
 }
 
-/// What stands at the end of a path; for an item itself only that it is there.
+/// The value at a path. For a `.` path, null means that the item exists.
 fn at<'a>(object: &'a Value, path: &[String]) -> Option<&'a Value> {
     static THERE: Value = Value::Null;
     path.iter().try_fold(object, |value, step| match step.strip_prefix("f:") {
@@ -199,7 +198,7 @@ fn at<'a>(object: &'a Value, path: &[String]) -> Option<&'a Value> {
     })
 }
 
-/// Removes a field or an item, and what is empty without it.
+/// Removes a field or item, and any parents left empty.
 fn remove(object: &mut Value, path: &[String]) {
     let path = if path.last().is_some_and(|step| step == ".") { &path[..path.len() - 1] } else { path };
     let Some((step, rest)) = path.split_first() else { return };
@@ -211,7 +210,7 @@ fn remove(object: &mut Value, path: &[String]) {
                 remove(value, rest);
             }
             let empty = value.as_object().is_some_and(Map::is_empty) || value.as_array().is_some_and(Vec::is_empty);
-            // The parts of an object stay, however empty.
+            // Top-level sections are kept even if empty.
             if rest.is_empty() || (empty && !matches!(field, "status" | "spec" | "metadata")) {
                 map.remove(field);
             }
@@ -285,7 +284,7 @@ fn conflict(mut conflicts: Vec<(Path, String)>) -> Failure {
     Failure { details: json!({"causes": causes}), ..Failure::new(409, "Conflict", message) }
 }
 
-/// A path as people read it: `.status.responders[name="a"].message`.
+/// Formats a path: `.status.responders[name="a"].message`.
 fn shown(path: &Path) -> String {
     let step = |step: &String| {
         if let Some(field) = step.strip_prefix("f:") {
@@ -331,7 +330,7 @@ fn flatten(tree: &Value, path: &mut Path, fields: &mut Fields) {
     }
 }
 
-/// Writes who owns what, in the server's order.
+/// Writes `managedFields` in the server's order.
 fn write(object: &mut Value, mut entries: Vec<Entry>) {
     entries.retain(|entry| !entry.fields.is_empty());
     let text = |entry: &Entry, field: &str| entry.head[field].as_str().unwrap_or_default().to_owned();
@@ -378,9 +377,10 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_are_no_longer_sent_go_and_those_of_others_stay() {
+    fn omitted_fields_are_removed_unless_another_manager_owns_them() {
         let empty = json!({"metadata": {}, "status": {}});
-        let first = apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("nobody's");
+        let first =
+            apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
         let both = apply(&first, &entry(json!({"message": "m", "heartbeatTime": "h"})), &writer("mine"), false);
         let both = both.expect("no conflict");
         assert_eq!(both["status"]["responders"][0]["startTime"], "s");
@@ -393,11 +393,13 @@ mod tests {
     }
 
     #[test]
-    fn a_field_of_another_manager_is_a_conflict_unless_it_stays_as_it_is_or_is_forced() {
+    fn changing_another_managers_field_conflicts_unless_forced() {
         let empty = json!({"metadata": {}, "status": {}});
-        let first = apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("nobody's");
+        let first =
+            apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
         apply(&first, &entry(json!({"startTime": "s"})), &writer("mine"), false).expect("the same value");
-        let refused = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), false).expect_err("another's");
+        let refused = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), false)
+            .expect_err("another manager owns it");
         let words = "Apply failed with 1 conflict: conflict with \"control\" with subresource \"status\": \
             .status.responders[name=\"a.io/x\"].startTime";
         assert_eq!((refused.code, refused.message.as_str()), (409, words));
@@ -408,7 +410,7 @@ mod tests {
     #[test]
     fn an_apply_that_changes_nothing_writes_nothing() {
         let empty = json!({"metadata": {}, "status": {}});
-        let first = apply(&empty, &entry(json!({"message": "m"})), &writer("mine"), false).expect("nobody's");
+        let first = apply(&empty, &entry(json!({"message": "m"})), &writer("mine"), false).expect("no other owner");
         let later = Writer { time: "2026-01-02T00:00:00Z".to_owned(), ..writer("mine") };
         assert_eq!(apply(&first, &entry(json!({"message": "m"})), &later, false), Ok(first));
     }

@@ -1,5 +1,5 @@
-//! What a kubelet would have counted of each container: CPU, enforcement periods, memory. Kept as the stretches of time
-//! in which nothing changed; any counter at any moment is computed from them. May not: know who asks.
+//! Simulated cAdvisor counters: CPU usage, CFS periods and memory. Each container's history is stored as intervals of
+//! constant load, from which any sample can be computed.
 
 use std::collections::BTreeMap;
 
@@ -12,29 +12,29 @@ use super::registry::PODS;
 use super::rules::Behaviour;
 use super::world::World;
 
-/// Enforcement periods a second: the kernel's 100 ms.
+/// CFS periods per second.
 const PERIODS: f64 = 10.0;
 
-/// What a sum of fractions may be short of a whole number.
+/// Tolerance for floating-point error when rounding down.
 const ROUNDING: f64 = 1e-6;
 
-/// Millicores. A container that wants less hardly ever starts a period.
+/// CPU demand, in millicores, below which a container starts almost no CFS periods.
 const IDLE: i64 = 5;
 
-/// A stretch of time in which one life of a container went on in the same way.
+/// An interval in which one container instance had constant load and limits.
 #[derive(Clone, Debug, PartialEq)]
 struct Stretch {
     from: Timestamp,
-    /// `None`: it still goes on.
+    /// `None` while the interval is open.
     to: Option<Timestamp>,
-    /// Of the runtime: another one after a restart.
+    /// The container ID, which changes on restart.
     id: String,
     pace: Pace,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 struct Pace {
-    /// Millicores; `None`: no limit, and no counters of periods.
+    /// Millicores. Without a limit there are no CFS counters.
     limit: Option<i64>,
     wants: i64,
     granted: Option<i64>,
@@ -43,7 +43,7 @@ struct Pace {
     lag_ms: i64,
 }
 
-/// The meter of one container.
+/// The usage history of one container.
 #[derive(Clone, Debug)]
 pub(super) struct Meter {
     pub namespace: String,
@@ -55,7 +55,7 @@ pub(super) struct Meter {
     stretches: Vec<Stretch>,
 }
 
-/// One life of a container at one moment, as cAdvisor shows it.
+/// A cAdvisor sample of one container instance.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Gauge {
     pub id: String,
@@ -64,7 +64,7 @@ pub(super) struct Gauge {
     pub periods: Option<(f64, f64)>,
     /// Bytes.
     pub memory: f64,
-    /// Time in which the limit held it back.
+    /// Total time throttled.
     pub throttled_seconds: f64,
 }
 
@@ -77,7 +77,7 @@ impl Meters {
         self.0.values()
     }
 
-    /// The pod is no more.
+    /// Closes the meters of a deleted pod.
     pub(super) fn end(&mut self, uid: &str, now: Timestamp) {
         let first = (uid.to_owned(), String::new());
         for (_, meter) in self.0.range_mut(first..).take_while(|((of, _), _)| of == uid) {
@@ -86,7 +86,7 @@ impl Meters {
     }
 }
 
-/// Reads the meters of a pod after something about it changed.
+/// Updates a pod's meters after a change.
 pub(super) fn note(world: &mut World, uid: &str) {
     let now = world.clock.wall();
     let Some(run) = world.kubelets.pods.get(uid) else { return };
@@ -108,7 +108,7 @@ pub(super) fn note(world: &mut World, uid: &str) {
     }
 }
 
-/// Reads every meter after the behaviour of pods was changed.
+/// Updates all meters after a behavior change.
 pub(super) fn note_all(world: &mut World) {
     for uid in world.kubelets.pods.keys().cloned().collect::<Vec<_>>() {
         note(world, &uid);
@@ -133,8 +133,8 @@ impl Pace {
         [self.limit, self.granted].into_iter().flatten().fold(self.wants, i64::min)
     }
 
-    /// The share of its periods in which the limit held it back: what it wanted beyond it. A node that gives less than
-    /// the limit hides it.
+    /// The fraction of periods throttled: the share of demand above the limit. Zero if the node grants less than the
+    /// limit.
     #[expect(clippy::cast_precision_loss, reason = "millicores have few digits")]
     fn throttled(&self) -> f64 {
         match self.limit {
@@ -147,17 +147,17 @@ impl Pace {
 }
 
 impl Meter {
-    fn note(&mut self, going_on: Option<(String, Pace)>, now: Timestamp) {
+    fn note(&mut self, running: Option<(String, Pace)>, now: Timestamp) {
         if let Some(last) = self.stretches.last_mut().filter(|last| last.to.is_none()) {
-            if going_on.as_ref().is_some_and(|(id, pace)| *id == last.id && *pace == last.pace) {
+            if running.as_ref().is_some_and(|(id, pace)| *id == last.id && *pace == last.pace) {
                 return;
             }
             last.to = Some(now);
         }
-        self.stretches.extend(going_on.map(|(id, pace)| Stretch { from: now, to: None, id, pace }));
+        self.stretches.extend(running.map(|(id, pace)| Stretch { from: now, to: None, id, pace }));
     }
 
-    /// What a scrape at this moment shows: the life that runs then, counted up to as long ago as the kubelet lags.
+    /// The sample at `at` for the instance running then. Counters are delayed by the kubelet's lag.
     #[expect(clippy::cast_precision_loss, reason = "milliseconds of a test have few digits")]
     pub(super) fn scrape(&self, at: Timestamp) -> Option<Gauge> {
         let now = self.stretches.iter().find(|s| s.from <= at && s.to.is_none_or(|to| to > at))?;
@@ -201,13 +201,13 @@ mod tests {
     }
 
     #[test]
-    fn counters_go_on_over_a_resize_and_lag_behind() {
+    fn counters_continue_across_a_resize_and_lag() {
         let mut meter = meter();
         meter.note(Some(("a".into(), pace(Some(60), 75))), at(0));
         meter.note(Some(("a".into(), pace(Some(30), 75))), at(100));
         let before = meter.scrape(at(100)).expect("it runs");
         assert_eq!(before.periods, Some((900.0, 180.0)));
-        // Ten seconds later the counters say nothing of the new limit yet.
+        // Because of the lag, the counters do not reflect the new limit yet.
         let after = meter.scrape(at(110)).expect("it runs");
         assert_eq!(after.periods, Some((1000.0, 200.0)));
         let later = meter.scrape(at(210)).expect("it runs");
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_begins_again_and_an_end_ends() {
+    fn a_restart_resets_the_counters() {
         let mut meter = meter();
         meter.note(Some(("a".into(), pace(Some(60), 30))), at(0));
         meter.note(None, at(50));

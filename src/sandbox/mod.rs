@@ -1,7 +1,9 @@
-//! The embedded cluster: an in-memory Kubernetes API server with controllers, a scheduler and simulated kubelets, good
-//! enough for kube and kubectl. It follows what a real server and kubelet do, down to the order of status writes and the
-//! words of refusals; the contract suite runs against both. In process it uses no sockets and only tokio's clock, so that
-//! tests with paused time are exact. May not: use anything else of this crate, or be used by `core`.
+//! The embedded cluster: an in-memory Kubernetes API server with controllers, a scheduler and simulated kubelets,
+//! usable with kube and kubectl.
+//!
+//! It matches a real cluster down to the order of status writes and error messages; the contract suite runs against
+//! both. In process it uses no sockets and only tokio's clock, so tests with paused time are deterministic. It must not
+//! depend on the rest of this crate, and `core` must not depend on it.
 
 mod access;
 mod admission;
@@ -73,14 +75,14 @@ use self::service::Shared;
 /// The simulated version of Kubernetes, `1.minor.patch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
-    /// Minor version: what the sandbox's behaviour depends on.
+    /// Determines the sandbox's behavior.
     pub minor: u32,
-    /// Patch version: shown only.
+    /// Only displayed.
     pub patch: u32,
 }
 
 impl Version {
-    /// 1.38.0, whose scheduler ends other pods for a resize that does not fit.
+    /// 1.38.0, whose scheduler preempts pods for a resize that does not fit.
     pub const V1_38: Self = Self { minor: 38, patch: 0 };
     /// 1.37.2, the default.
     pub const V1_37: Self = Self { minor: 37, patch: 2 };
@@ -90,55 +92,51 @@ impl Version {
     pub const V1_33: Self = Self { minor: 33, patch: 0 };
 }
 
-/// A node to begin with.
+/// An initial node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Name.
     pub name: String,
     /// Allocatable CPU, as a quantity.
     pub cpu: String,
     /// Allocatable memory, as a quantity.
     pub memory: String,
-    /// How many pods it takes.
+    /// Pod capacity.
     pub pods: u32,
 }
 
 impl NodeConfig {
-    /// A node that takes any number of pods.
+    /// A node with a practically unlimited pod capacity.
     pub fn new(name: &str, cpu: &str, memory: &str) -> Self {
         Self { name: name.to_owned(), cpu: cpu.to_owned(), memory: memory.to_owned(), pods: 100_000 }
     }
 }
 
-/// How much of the lifecycle API (`lifecycle.k8s.io`) there is. Versions before 1.37 have none of it.
+/// The level of `lifecycle.k8s.io` support. Versions before 1.37 have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifecycle {
-    /// None, as with the feature gate off.
+    /// Not served, as with the feature gate off.
     Absent,
-    /// The API without controllers, as in 1.37 with the gate on: nothing moves an eviction on.
+    /// The API without controllers, as in 1.37 with the gate on.
     Api,
-    /// The API with the two controllers of 1.38, which move evictions on.
+    /// The API and the two eviction controllers of 1.38.
     Controllers,
 }
 
-/// How a sandbox begins.
+/// The initial configuration of a sandbox.
 #[derive(Clone, Debug)]
 pub struct SandboxConfig {
-    /// The version it simulates.
     pub version: Version,
-    /// How much of the lifecycle API it has.
     pub lifecycle: Lifecycle,
-    /// Its nodes.
     pub nodes: Vec<NodeConfig>,
-    /// How pods and kubelets behave where nothing else is said.
+    /// The default behavior of pods and kubelets.
     pub behaviour: Behaviour,
-    /// Rights that nobody has.
+    /// Denied permissions.
     pub denied: Vec<Denied>,
-    /// Seed of names and UIDs.
+    /// Seed for names and UIDs.
     pub seed: u64,
-    /// The cluster's time at the start; the machine's if absent.
+    /// The initial cluster time; defaults to the system time.
     pub start_time: Option<jiff::Timestamp>,
-    /// How many changes of each resource a watch can catch up on.
+    /// The number of changes per resource that the watch log retains.
     pub watch_window: usize,
 }
 
@@ -158,19 +156,19 @@ impl Default for SandboxConfig {
 }
 
 impl SandboxConfig {
-    /// Whether there are controllers for evictions.
+    /// Whether the eviction controllers run.
     fn moves_evictions(&self) -> bool {
         self.lifecycle == Lifecycle::Controllers && self.serves(&registry::EVICTIONS)
     }
 
-    /// Whether a resource is there.
+    /// Whether a resource is served.
     fn serves(&self, kind: &registry::Kind) -> bool {
         let has_lifecycle = self.version.minor >= 37 && self.lifecycle != Lifecycle::Absent;
         kind.is_served(self.version.minor) && (has_lifecycle || !lifecycle::owns(kind))
     }
 }
 
-/// A running embedded cluster. Cheap to clone; it ends with the last clone.
+/// A running embedded cluster. Cheap to clone; stops when the last clone is dropped.
 #[derive(Clone)]
 pub struct Sandbox {
     shared: Arc<Shared>,
@@ -184,7 +182,7 @@ impl std::fmt::Debug for Sandbox {
 
 impl Sandbox {
     /// Starts a cluster with the namespaces `default`, `kube-system` and its nodes. Needs a tokio runtime with time.
-    #[expect(clippy::unused_async, reason = "says that a runtime is needed; starting may wait for things later")]
+    #[expect(clippy::unused_async, reason = "signals that a tokio runtime is required")]
     pub async fn start(config: SandboxConfig) -> Self {
         let (nodes, minor, patch) = (config.nodes.clone(), config.version.minor, config.version.patch);
         let shared = Shared::start(config);
@@ -214,7 +212,7 @@ impl Sandbox {
         Self { shared }
     }
 
-    /// Answers one request. The error is a connection that an interceptor broke.
+    /// Handles one request. Fails if an interceptor drops the connection.
     pub async fn handle(
         &self,
         request: ::http::Request<Bytes>,
@@ -222,23 +220,22 @@ impl Sandbox {
         self.shared.clone().handle(request).await
     }
 
-    /// A client in this process, in the namespace `default`, without hidden retries.
+    /// An in-process client for the namespace `default`, without retries.
     pub fn client(&self) -> kube::Client {
         kube::Client::new(self.service(), "default")
     }
 
-    /// The tower service behind [`Sandbox::client`], to put layers around.
+    /// The tower service behind [`Sandbox::client`], for adding layers.
     pub fn service(&self) -> SandboxService {
         SandboxService { sandbox: self.clone() }
     }
 
-    /// Serves on an address (port 0: any free one) until the result is dropped.
+    /// Serves on `address` until the result is dropped. Port 0 picks a free port.
     pub async fn serve(&self, address: SocketAddr) -> std::io::Result<Served> {
         http::serve(self.clone(), address).await
     }
 
-    /// Applies objects given as YAML (several documents are allowed), each as `kubectl apply` would: created, or
-    /// merged into what is there. The error is the server's refusal or the parser's complaint.
+    /// Applies one or more YAML documents, like `kubectl apply`.
     pub async fn apply_yaml(&self, text: &str) -> Result<Vec<Value>, Failure> {
         let documents: Vec<Value> =
             serde_saphyr::from_multiple(text).map_err(|e| Failure::new(400, "BadRequest", format!("not YAML: {e}")))?;
@@ -263,7 +260,7 @@ impl Sandbox {
         self.request("PATCH", &path, "application/apply-patch+yaml", object.to_string().into()).await
     }
 
-    /// Sends one request and answers the JSON of the answer.
+    /// Sends one request and returns the JSON response.
     pub async fn request(&self, method: &str, path: &str, content_type: &str, body: Bytes) -> Result<Value, Failure> {
         let request = ::http::Request::builder()
             .method(method)
@@ -284,7 +281,7 @@ impl Sandbox {
         Err(Failure { details: value["details"].clone(), ..Failure::new(code, &text("reason"), text("message")) })
     }
 
-    /// A look at everything stored, without a request.
+    /// A snapshot of all stored objects, bypassing the API.
     pub fn view(&self) -> View {
         self.shared.world(|world| {
             let mut objects = Vec::new();
@@ -295,14 +292,14 @@ impl Sandbox {
         })
     }
 
-    /// Waits until the view is as wished. The error is the last view, when that took longer than `within`.
-    pub async fn wait_until(&self, within: Duration, mut wish: impl FnMut(&View) -> bool) -> Result<View, View> {
+    /// Waits until the predicate holds. On timeout, the error is the last snapshot.
+    pub async fn wait_until(&self, within: Duration, mut predicate: impl FnMut(&View) -> bool) -> Result<View, View> {
         let mut versions = self.shared.versions();
         let end = tokio::time::Instant::now() + within;
         loop {
             versions.borrow_and_update();
             let view = self.view();
-            if wish(&view) {
+            if predicate(&view) {
                 return Ok(view);
             }
             tokio::select! {
@@ -313,7 +310,7 @@ impl Sandbox {
         }
     }
 
-    /// Changes the behaviour of the pods of a namespace whose names begin with a prefix, from now on.
+    /// Overrides the behavior of a namespace's pods whose names start with `name_prefix`.
     pub fn behave(&self, namespace: &str, name_prefix: &str, change: impl Fn(&mut Behaviour) + Send + Sync + 'static) {
         self.shared.world(|world| {
             world.rules.add(namespace, name_prefix, Arc::new(change));
@@ -321,7 +318,7 @@ impl Sandbox {
         });
     }
 
-    /// Forgets every change made by [`Sandbox::behave`].
+    /// Removes all [`Sandbox::behave`] overrides.
     pub fn behave_normally(&self) {
         self.shared.world(|world| {
             world.rules.clear();
@@ -329,19 +326,18 @@ impl Sandbox {
         });
     }
 
-    /// Changes the sandbox's Prometheus, which answers under `/prometheus` and through the proxy of a Service with the
-    /// label `app.kubernetes.io/name=prometheus`.
+    /// Configures the sandbox's Prometheus, which is served under `/prometheus` and through the proxy of any Service
+    /// labeled `app.kubernetes.io/name=prometheus`.
     pub fn prometheus(&self, change: impl FnOnce(&mut PrometheusConfig)) {
         self.shared.world(|world| change(&mut world.prometheus));
     }
 
-    /// Shows each change of an object to a hook, in its order and before anything follows from it. The hook may not ask
-    /// the sandbox.
+    /// Calls `hook` for each object change, in order and before controllers react. The hook must not call the sandbox.
     pub fn observe(&self, hook: Option<Observer>) {
         self.shared.world(|world| world.observer = hook);
     }
 
-    /// Kills the first container of a pod now, for want of memory, whatever it uses.
+    /// OOM-kills a pod's first container, regardless of its usage.
     pub fn kill_for_memory(&self, namespace: &str, pod: &str) {
         self.shared.world(|world| {
             let key = (namespace.to_owned(), pod.to_owned());
@@ -352,38 +348,38 @@ impl Sandbox {
         });
     }
 
-    /// Stops a node's kubelet: nothing happens there any more, and after 40 s the cluster calls the node and its pods not
-    /// ready. [`Sandbox::set_node_ready`] starts it again.
+    /// Stops a node's kubelet. After 40 s the node and its pods are marked not ready. [`Sandbox::set_node_ready`]
+    /// restarts it.
     pub fn stop_kubelet(&self, node: &str) {
         self.shared.world(|world| kubelet::stop(world, node));
     }
 
-    /// Sets a node ready or not ready. A node that is not ready does nothing.
+    /// Sets a node's readiness. The kubelet is idle while its node is not ready.
     pub fn set_node_ready(&self, name: &str, ready: bool) {
         self.shared.world(|world| kubelet::set_node_ready(world, name, ready));
     }
 
-    /// Forgets the watch log: watches and list pages from before answer 410.
+    /// Compacts the watch log. Older watches and continue tokens get 410.
     pub fn compact(&self) {
         self.shared.world(|world| world.store.compact());
     }
 
-    /// Denies rights from now on, instead of those denied before.
+    /// Replaces the denied permissions.
     pub fn deny(&self, denied: Vec<Denied>) {
         *self.shared.denied.lock().unwrap_or_else(PoisonError::into_inner) = denied;
     }
 
-    /// Puts a hook between clients and the server, or takes it away.
+    /// Sets or removes the interceptor.
     pub fn intercept(&self, hook: Option<Interceptor>) {
         *self.shared.interceptor.lock().unwrap_or_else(PoisonError::into_inner) = hook;
     }
 
-    /// Every request so far (also those of [`Sandbox::apply`]; their user agent is `sandbox/1`).
+    /// The request log, including [`Sandbox::apply`] requests (user agent `sandbox/1`).
     pub fn requests(&self) -> Vec<Seen> {
         self.shared.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Forgets the request log.
+    /// Clears the request log.
     pub fn clear_requests(&self) {
         self.shared.log.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
@@ -394,10 +390,11 @@ impl Sandbox {
     }
 }
 
-/// Sees a change: the plural of its resource, the object before (`None`: created) and after it (`None`: gone).
+/// Receives a change: the resource's plural name, the old object (`None` if created) and the new one (`None` if
+/// deleted).
 pub type Observer = Arc<dyn Fn(&str, Option<&Value>, Option<&Value>) + Send + Sync>;
 
-/// What was stored at one moment.
+/// A snapshot of the stored objects.
 #[derive(Clone, Debug)]
 pub struct View {
     objects: Vec<(&'static str, Arc<Value>)>,
@@ -412,12 +409,11 @@ impl View {
         of_kind.filter(|o| o["metadata"]["namespace"].as_str().unwrap_or_default() == namespace).collect()
     }
 
-    /// One object.
     pub fn get(&self, plural: &str, namespace: &str, name: &str) -> Option<&Value> {
         self.list(plural, namespace).into_iter().find(|o| o["metadata"]["name"] == name)
     }
 
-    /// How many pods of a namespace are ready (and not ending), of those whose names begin with a prefix.
+    /// Counts a namespace's ready, non-terminating pods whose names start with `name_prefix`.
     pub fn ready_pods(&self, namespace: &str, name_prefix: &str) -> usize {
         let pods = self.list("pods", namespace).into_iter();
         pods.filter(|p| p["metadata"]["name"].as_str().is_some_and(|n| n.starts_with(name_prefix)))

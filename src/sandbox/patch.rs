@@ -1,10 +1,10 @@
-//! The kinds of PATCH: strategic merge, JSON merge, JSON patch. Pure functions over JSON.
+//! Patch formats: strategic merge patch, JSON merge patch and JSON patch.
 
 use serde_json::{Map, Value};
 
 use super::answer::Failure;
 
-/// The list of objects that a strategic merge joins by key; `None` means the list is replaced.
+/// A list's strategic merge key; `None` if the list is replaced.
 fn merge_key(parent: &str, field: &str) -> Option<&'static str> {
     Some(match (parent, field) {
         (_, "containers" | "initContainers" | "ephemeralContainers" | "volumes" | "env" | "imagePullSecrets") => "name",
@@ -25,7 +25,7 @@ fn merges_primitives(field: &str) -> bool {
     field == "finalizers"
 }
 
-/// Applies a patch of a content type to an object.
+/// Applies a patch according to its content type.
 pub(super) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<Value, Failure> {
     let parse = || -> Result<Value, Failure> {
         serde_json::from_slice(body).map_err(|_| Failure::bad_request("invalid JSON patch"))
@@ -68,7 +68,7 @@ pub(super) fn strategic(target: &mut Value, patch: Value, parent: &str) {
         if let Some(field) = key.strip_prefix("$deleteFromPrimitiveList/") {
             delete_primitives(map.get_mut(field), &value);
         } else if key.starts_with("$setElementOrder/") {
-            // The order of the elements changes nothing that the sandbox decides.
+            // Element order does not affect the sandbox.
         } else if value.is_null() {
             map.remove(&key);
         } else if let Value::Array(items) = value {
@@ -131,9 +131,8 @@ fn join(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
     }
 }
 
-/// The order a real server leaves: the items of the patch in the patch's order, the others in theirs, merged by where
-/// they were before; an item that is new comes before those that it is compared with. So a patch that names two
-/// containers in the wrong order reorders them.
+/// Orders a merged list as a real server does: patched items in patch order, the others in their own, interleaved by
+/// original position, with new items first. A patch that lists two containers in reverse therefore reorders them.
 fn reorder(list: &mut Vec<Value>, key: &str, named: &[Value], before: &[Value]) {
     let place = |order: &[Value], item: &Value| order.iter().position(|k| Some(k) == item.get(key));
     let (mut named_ones, others): (Vec<Value>, Vec<Value>) =
@@ -150,7 +149,7 @@ fn reorder(list: &mut Vec<Value>, key: &str, named: &[Value], before: &[Value]) 
     list.extend(rest);
 }
 
-/// RFC 6902; the whole patch or nothing.
+/// Applies an RFC 6902 patch atomically.
 fn json_patch(object: &mut Value, patch: &Value) -> Result<(), Failure> {
     let operations = patch.as_array().ok_or_else(|| Failure::bad_request("invalid JSON patch"))?;
     for operation in operations {

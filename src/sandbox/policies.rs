@@ -1,6 +1,7 @@
-//! Mutating admission policies, as far as this product writes them. There is no CEL here: a policy is recognised by its
-//! variables `want`, `from`, `kept` and `revision` and by the names of its conditions, and what its expressions say is done in Rust.
-//! The contract suite holds that to the answers of real servers. May not: act for any other policy.
+//! Emulation of the mutating admission policies that kapr installs; all other policies are ignored.
+//!
+//! CEL is not evaluated. A policy is recognized by its variables (`want`, `from`, `kept`, `revision`) and condition
+//! names, and its logic is reimplemented in Rust. The contract suite compares the results with real API servers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 use super::clock::Clock;
 use super::registry::Kind;
 
-/// From the write of a policy or binding until the server acts on it: the median of a real one.
+/// Delay until a policy or binding change takes effect: the median on a real server.
 const DELAY: Duration = Duration::from_millis(700);
 
 const POLICY: &str = "MutatingAdmissionPolicy";
@@ -19,7 +20,7 @@ const REVISION: &str = "kapr.dev/revision";
 const PERSISTED: &str = "kapr.dev/persisted-revision";
 const LISTS: [&str; 2] = ["containers", "initContainers"];
 
-/// The policies and bindings as the admission plugin has heard of them.
+/// The admission plugin's view of policies and bindings.
 #[derive(Debug, Default)]
 pub(super) struct Policies {
     news: Vec<News>,
@@ -34,13 +35,13 @@ struct News {
 }
 
 impl Policies {
-    /// A policy or binding was written or deleted.
+    /// Records a write or deletion of a policy or binding.
     pub(super) fn heard(&mut self, kind: &'static Kind, name: &str, object: Option<&Value>) {
         let object = object.cloned().map(Arc::new);
         self.news.push(News { at: Clock::instant(), kind: kind.kind, name: name.to_owned(), object });
     }
 
-    /// The policies that act on this request.
+    /// The policies in effect for this request.
     fn acting(&self, request: &Request<'_>) -> Vec<Arc<Value>> {
         let known = |kind: &str, name: &str| {
             let heard = self.news.iter().rev().filter(|news| news.at + DELAY <= Clock::instant());
@@ -60,7 +61,7 @@ impl Policies {
     }
 }
 
-/// What is about to be written, as far as rules ask for it.
+/// The request attributes that `resourceRules` match.
 struct Request<'a> {
     operation: &'static str,
     kind: &'static Kind,
@@ -82,7 +83,7 @@ impl Request<'_> {
     }
 }
 
-/// The texts of a policy that differ from one to the next.
+/// A policy's variables.
 struct Rule {
     want: Map<String, Value>,
     from: Map<String, Value>,
@@ -102,7 +103,7 @@ impl Rule {
         Some(Self { want: map("want")?, from: map("from")?, kept: map("kept").unwrap_or_default(), revision })
     }
 
-    /// The places of the containers that come in with a block that may be replaced.
+    /// Indexes of the containers whose `resources` the policy may replace.
     fn hits(&self, containers: &[Value]) -> Vec<usize> {
         let hit = |one: &Value| {
             let name = name(one);
@@ -120,12 +121,12 @@ fn name(container: &Value) -> &str {
     container["name"].as_str().unwrap_or_default()
 }
 
-/// The resources of a container; none are an empty block.
+/// A container's `resources`, or an empty object.
 fn block(container: &Value) -> Value {
     container.get("resources").filter(|block| !block.is_null()).cloned().unwrap_or_else(|| json!({}))
 }
 
-/// An update of a workload, before it is validated.
+/// Mutates a workload update before validation.
 pub(super) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, new: &mut Value) {
     let (namespace, name) = (text(&old["metadata"]["namespace"]), text(&old["metadata"]["name"]));
     let request = Request { operation: "UPDATE", kind, namespace, name };
@@ -144,7 +145,7 @@ pub(super) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, n
     }
 }
 
-/// A new pod, after its defaults.
+/// Mutates a new pod after defaulting.
 pub(super) fn on_new_pod(policies: &Policies, kind: &'static Kind, pod: &mut Value) {
     let namespace = text(&pod["metadata"]["namespace"]).to_owned();
     let request = Request { operation: "CREATE", kind, namespace: &namespace, name: "" };
@@ -180,7 +181,7 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// The texts in single quotes of an expression.
+/// The single-quoted strings in an expression.
 fn words(expression: &str) -> impl Iterator<Item = &str> {
     expression.split('\'').skip(1).step_by(2)
 }
@@ -220,7 +221,7 @@ fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
     annotate(&mut new["metadata"], PERSISTED, mark.as_deref());
 }
 
-/// Whether nothing differs but stale blocks over persisted ones.
+/// Whether the only differences are stale `resources` that would overwrite persisted ones.
 fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
     let hits = rule.hits(containers);
     let without = |one: &Value| {
@@ -235,7 +236,7 @@ fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
         })
 }
 
-/// A template without its containers and our own annotation.
+/// A template without its containers and kapr's annotation.
 fn bare(template: &Value) -> Value {
     let mut template = template.clone();
     for list in LISTS {
@@ -245,7 +246,7 @@ fn bare(template: &Value) -> Value {
     template
 }
 
-/// Sets or removes an annotation; an empty map of them is none.
+/// Sets or removes an annotation. An empty annotation map is removed.
 fn annotate(metadata: &mut Value, name: &str, value: Option<&str>) {
     if let Some(value) = value {
         metadata["annotations"][name] = value.into();
@@ -260,7 +261,7 @@ fn annotate(metadata: &mut Value, name: &str, value: Option<&str>) {
     }
 }
 
-/// A literal of CEL: texts in single quotes, lists, maps, and `dyn(…)` around any of them.
+/// Parses a CEL literal: single-quoted strings, lists, maps and `dyn(…)`.
 fn literal(text: &str) -> Option<Value> {
     let mut rest = text.trim();
     let value = read(&mut rest)?;

@@ -1,5 +1,5 @@
-//! From Kubernetes 1.38 on the scheduler ends pods of lower priority when a resize does not fit its node, whatever their
-//! budgets say. May not: give pods a node, or look at resizes that fit.
+//! Resize preemption. Since Kubernetes 1.38, the scheduler preempts lower-priority pods when a resize does not fit its
+//! node, even if that violates their PDBs.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::resources::{self, Amounts};
 use super::storage::Key;
 use super::world::{World, is_deleting};
 
-/// The first version whose scheduler does it.
+/// The first minor version with resize preemption.
 const FROM: u32 = 38;
 
 /// Another pod on the node.
@@ -26,7 +26,7 @@ struct Neighbour {
     leaves: bool,
 }
 
-/// Ends the pods that are in the way of a resize. `false`: none was ended, and the resize waits for room.
+/// Preempts pods so that a resize fits. Returns whether any were preempted.
 pub(super) fn make_room(world: &mut World, uid: &str) -> bool {
     let Some(run) = world.kubelets.pods.get(uid).filter(|_| world.minor() >= FROM) else { return false };
     let node = run.node.clone();
@@ -51,7 +51,7 @@ fn priority(pod: &Value) -> i64 {
     pod["spec"]["priority"].as_i64().unwrap_or(0)
 }
 
-/// The other pods of the node that have not ended.
+/// The node's other non-terminated pods.
 fn neighbours(world: &World, of: &PodRun) -> Vec<Neighbour> {
     let others = world.kubelets.pods.values().filter(|other| other.node == of.node && other.uid != of.uid);
     let others = others.filter_map(|other| {
@@ -62,7 +62,7 @@ fn neighbours(world: &World, of: &PodRun) -> Vec<Neighbour> {
             key: other.key.clone(),
             priority: priority(&pod),
             started: other.start_time.clone(),
-            // What somebody else waits for does not count, only what he has.
+            // Another pod's pending resize is not counted.
             counts: if waits { other.used } else { other.reserved },
             leaves: is_deleting(&pod),
         })
@@ -70,8 +70,8 @@ fn neighbours(world: &World, of: &PodRun) -> Vec<Neighbour> {
     others.collect()
 }
 
-/// Who has to go: all of lower priority are taken away in thought, and as many as fit are put back, those first whose end
-/// would break a budget.
+/// Selects victims as the scheduler does: removes all lower-priority pods, then reprieves as many as fit, starting with
+/// those whose PDB would be violated.
 fn in_the_way(
     world: &World,
     wants: Amounts,
@@ -83,7 +83,7 @@ fn in_the_way(
     let fits_already = sum(&neighbours).fits(allocatable);
     let (mut lower, others): (Vec<_>, Vec<_>) = neighbours.into_iter().partition(|pod| pod.priority < priority);
     let mut taken = sum(&others);
-    // Nobody more is ended while somebody is on his way out.
+    // Preempt nothing while a lower-priority pod is terminating.
     if fits_already || !taken.fits(allocatable) || lower.iter().any(|pod| pod.leaves) {
         return Vec::new();
     }
@@ -102,7 +102,7 @@ fn in_the_way(
     victims
 }
 
-/// Whether a budget has nothing left for this pod, after those that were asked about before. `left`: what budgets allow.
+/// Whether preempting this pod violates a PDB. `left` tracks the remaining disruptions across calls.
 fn breaks_a_budget(world: &World, key: &Key, left: &mut BTreeMap<Key, i64>) -> bool {
     let Some(pod) = world.get(&PODS, key) else { return false };
     let mut breaks = false;

@@ -1,5 +1,5 @@
-//! The sandbox's Prometheus: `/api/v1/query` over the meters of the sandbox's containers, in the shapes and with the
-//! errors of Prometheus 3. Scrapes are not stored: what a scrape would have seen is computed when it is asked for.
+//! The sandbox's Prometheus: `/api/v1/query` over the container meters, with the responses and errors of Prometheus 3.
+//! Samples are computed on demand rather than stored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,24 +14,23 @@ use super::promql::{Expression, Selector, parse};
 use super::request;
 use super::world::World;
 
-/// How far an instant selector looks back.
+/// The lookback delta of an instant selector.
 const LOOKBACK: Duration = Duration::from_mins(5);
 
-/// What answers at the address.
+/// How the Prometheus endpoint responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Answers {
-    /// Prometheus.
     #[default]
     Normal,
-    /// Nothing: the connection is refused, or breaks.
+    /// The connection is refused or dropped.
     Stopped,
     /// A login page with 200.
     LoginPage,
-    /// A redirect to one.
+    /// A redirect to a login page.
     Redirect,
     /// 503 `timeout`.
     TimedOut,
-    /// The first half of the answer.
+    /// A truncated response body.
     Truncated,
 }
 
@@ -40,15 +39,14 @@ pub enum Answers {
 pub struct PrometheusConfig {
     /// Scrape interval.
     pub interval: Duration,
-    /// What answers.
     pub answers: Answers,
-    /// Nothing was scraped from this moment on.
+    /// Scraping stopped at this time.
     pub scraped_until: Option<Timestamp>,
     /// Metrics that ingestion drops.
     pub dropped: Vec<String>,
-    /// Put into each answer.
+    /// Added to each response.
     pub warnings: Vec<String>,
-    /// Further labels of each series.
+    /// Extra labels on each series.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -65,7 +63,7 @@ impl Default for PrometheusConfig {
     }
 }
 
-/// An answer: status, content type, body.
+/// An HTTP response.
 pub(super) struct Told {
     pub code: u16,
     pub content_type: &'static str,
@@ -86,11 +84,11 @@ impl Told {
     }
 }
 
-/// How a request came, and the path below the server's root.
+/// How a request reached Prometheus, with the path relative to its root.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Place<'a> {
     Straight(&'a str),
-    /// Through the API server, which speaks for a server that is down.
+    /// Through the API server's service proxy, which returns 503 if the backend is down.
     Proxied(&'a str),
 }
 
@@ -112,8 +110,8 @@ fn status(code: u16, reason: &str, message: &str) -> Told {
     Told::json(code, &body)
 }
 
-/// The path below the server's root, if a request is for it: straight (under `/prometheus`), or through the proxy of a
-/// Service that carries Prometheus' label.
+/// Routes a request for Prometheus: under `/prometheus`, or through the proxy of a Service with the Prometheus label.
+/// `None` for any other request.
 pub(super) fn below<'a>(world: &World, path: &'a str) -> Option<Result<Place<'a>, Told>> {
     if let Some(rest) = path.strip_prefix("/prometheus/") {
         return Some(Ok(Place::Straight(rest)));
@@ -133,7 +131,7 @@ pub(super) fn below<'a>(world: &World, path: &'a str) -> Option<Result<Place<'a>
     })
 }
 
-/// Answers a request. `None`: nothing answers at all.
+/// Handles a request. `None` drops the connection.
 pub(super) fn answer(world: &World, method: &str, place: Place<'_>, query: &str, body: &[u8]) -> Option<Told> {
     let path = match place {
         Place::Straight(path) | Place::Proxied(path) => path,
@@ -155,11 +153,11 @@ pub(super) fn answer(world: &World, method: &str, place: Place<'_>, query: &str,
     }
     let mut params = request::query(query);
     params.extend(request::query(&String::from_utf8_lossy(body)));
-    let mut told = evaluate(world, &params);
+    let mut reply = evaluate(world, &params);
     if world.prometheus.answers == Answers::Truncated {
-        told.body.truncate(told.body.len() / 2);
+        reply.body.truncate(reply.body.len() / 2);
     }
-    Some(told)
+    Some(reply)
 }
 
 fn evaluate(world: &World, params: &BTreeMap<String, String>) -> Told {
@@ -184,7 +182,7 @@ fn evaluate(world: &World, params: &BTreeMap<String, String>) -> Told {
         }
     };
     let mut body = json!({"status": "success", "data": {"resultType": kind, "result": result}});
-    // Absent when there is nothing to say.
+    // The field is omitted when empty.
     if !world.prometheus.warnings.is_empty() {
         body["warnings"] = world.prometheus.warnings.clone().into();
     }
@@ -214,13 +212,13 @@ fn select(world: &World, selector: &Selector, at: Timestamp, now: Timestamp) -> 
     let window = selector.range.unwrap_or(LOOKBACK);
     let mut found = BTreeMap::<Labels, Vec<(Timestamp, f64)>>::new();
     for meter in world.meters.all().filter(|meter| may_fit(selector, meter)) {
-        let mut lives = BTreeMap::<String, Vec<(Timestamp, Gauge)>>::new();
+        let mut instances = BTreeMap::<String, Vec<(Timestamp, Gauge)>>::new();
         for scraped in scrapes(world, meter, at, window, now) {
             if let Some(gauge) = meter.scrape(scraped) {
-                lives.entry(gauge.id.clone()).or_default().push((scraped, gauge));
+                instances.entry(gauge.id.clone()).or_default().push((scraped, gauge));
             }
         }
-        for (id, gauges) in lives {
+        for (id, gauges) in instances {
             for (metric, value) in METRICS {
                 let points = gauges.iter().filter_map(|(at, gauge)| Some((*at, value(gauge)?))).collect::<Vec<_>>();
                 let labels = labels(world, meter, &id, metric);
@@ -242,7 +240,7 @@ fn select(world: &World, selector: &Selector, at: Timestamp, now: Timestamp) -> 
     series.collect()
 }
 
-/// A cheap look first: most containers of a large cluster are somebody else's.
+/// A cheap prefilter, since most containers in a large cluster do not match.
 fn may_fit(selector: &Selector, meter: &Meter) -> bool {
     let value = |label: &str| match label {
         "namespace" => Some(meter.namespace.as_str()),
@@ -253,7 +251,7 @@ fn may_fit(selector: &Selector, meter: &Meter) -> bool {
     selector.matchers.iter().all(|matcher| value(&matcher.label).is_none_or(|value| matcher.fits(value)))
 }
 
-/// The moments in `(at - window, at]` at which the node of a container was scraped.
+/// The scrape times of a container's node in `(at - window, at]`.
 fn scrapes(
     world: &World,
     meter: &Meter,
@@ -275,14 +273,14 @@ fn scrapes(
 
 type Read = fn(&Gauge) -> Option<f64>;
 
-/// The metrics that are kept, and how each is read.
+/// The exported metrics and their accessors.
 const METRICS: [(&str, Read); 6] = [
     ("container_cpu_cfs_periods_total", |gauge| gauge.periods.map(|(periods, _)| periods)),
     ("container_cpu_cfs_throttled_periods_total", |gauge| gauge.periods.map(|(_, throttled)| throttled)),
     ("container_cpu_usage_seconds_total", |gauge| Some(gauge.usage_seconds)),
     ("container_memory_working_set_bytes", |gauge| Some(gauge.memory)),
     ("container_oom_events_total", |_| Some(0.0)),
-    // Under cgroup v2 a throttled task is one that waits for CPU.
+    // Under cgroup v2, throttling counts as waiting for CPU.
     ("container_pressure_cpu_waiting_seconds_total", |gauge| Some(gauge.throttled_seconds)),
 ];
 

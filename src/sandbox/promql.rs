@@ -1,11 +1,9 @@
-//! The few expressions that the sandbox's Prometheus understands: `time()`, a number, a selector, a selector over a range.
-//! May not: know what there is to select from.
+//! A parser for the `PromQL` subset that the sandbox supports: `time()`, numbers, and instant and range selectors.
 
 use std::time::Duration;
 
 use regex::Regex;
 
-/// An expression.
 #[derive(Clone, Debug)]
 pub(super) enum Expression {
     Time,
@@ -36,7 +34,7 @@ pub(super) enum Test {
 }
 
 impl Matcher {
-    /// An absent label is an empty one.
+    /// An absent label matches as the empty string.
     pub(super) fn fits(&self, value: &str) -> bool {
         match &self.test {
             Test::Equal => value == self.value,
@@ -47,7 +45,7 @@ impl Matcher {
     }
 }
 
-/// Parses an expression; the error is a position and a complaint, as Prometheus words it.
+/// Parses an expression. Errors use Prometheus's format.
 pub(super) fn parse(text: &str) -> Result<Expression, String> {
     let text = text.trim();
     if text.is_empty() {

@@ -1,5 +1,4 @@
-//! Kubernetes quantities as the sandbox's server needs them: parse, compare, and the canonical text that a real API
-//! server answers with. May not: know objects or rules.
+//! Kubernetes quantities: parsing, comparison and canonical formatting.
 
 use serde_json::Value;
 
@@ -44,7 +43,7 @@ pub(super) fn amount(resource: &str, text: &str) -> Option<i64> {
     if resource == "cpu" { millis(text) } else { units(text) }
 }
 
-/// The text a server answers with for what a client sent: `1000m` is `1`, `1.5Gi` is `1536Mi`.
+/// The canonical form of a quantity: `1000m` is `1`, `1.5Gi` is `1536Mi`.
 pub(super) fn canonical(text: &str) -> Option<String> {
     let value = nanos(text)?;
     let (_, suffix) = split(text)?;
@@ -161,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn canonical_text_is_what_a_server_answers() {
+    fn canonical_form_matches_the_api_server() {
         for (sent, answered) in [
             ("1000m", "1"),
             ("1500m", "1500m"),

@@ -1,4 +1,4 @@
-//! GET: one object, a list in pages, and where a watch begins. May not: write.
+//! GET handlers: get, paginated list and the start of a watch.
 
 use std::sync::Arc;
 
@@ -11,17 +11,17 @@ use super::selectors::{FieldSelector, LabelSelector};
 use super::storage::Key;
 use super::world::World;
 
-/// What an answer is made of; the encoder gives it the form that was asked for.
+/// A handler's result, before encoding.
 pub(super) enum Reply {
     Object { code: u16, object: Arc<Value> },
     List { items: Vec<Arc<Value>>, metadata: Value },
     Watch(WatchFrom),
 }
 
-/// Where a watch begins and what it lets through.
+/// The parameters of a watch.
 pub(super) struct WatchFrom {
     pub version: u64,
-    /// Objects to announce first.
+    /// Objects to send as initial `ADDED` events.
     pub first: Vec<Arc<Value>>,
     pub filter: Filter,
     pub timeout: Option<u64>,
@@ -29,7 +29,7 @@ pub(super) struct WatchFrom {
     pub initial_end: bool,
 }
 
-/// What a list or watch lets through.
+/// The namespace and selectors of a list or watch.
 #[derive(Clone)]
 pub(super) struct Filter {
     pub namespace: Option<String>,
@@ -38,14 +38,14 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    fn of(ask: &Ask) -> Result<Self, Failure> {
-        let mut fields = FieldSelector::parse(ask.param("fieldSelector").unwrap_or(""), ask.target.kind)?;
-        if let Some(name) = &ask.target.name {
-            fields = FieldSelector::parse(&format!("metadata.name={name}"), ask.target.kind)?;
+    fn of(req: &Ask) -> Result<Self, Failure> {
+        let mut fields = FieldSelector::parse(req.param("fieldSelector").unwrap_or(""), req.target.kind)?;
+        if let Some(name) = &req.target.name {
+            fields = FieldSelector::parse(&format!("metadata.name={name}"), req.target.kind)?;
         }
         Ok(Self {
-            namespace: ask.target.namespace.clone(),
-            labels: LabelSelector::parse(ask.param("labelSelector").unwrap_or(""))?,
+            namespace: req.target.namespace.clone(),
+            labels: LabelSelector::parse(req.param("labelSelector").unwrap_or(""))?,
             fields,
         })
     }
@@ -57,8 +57,8 @@ impl Filter {
     }
 }
 
-pub(super) fn get(world: &World, ask: &Ask) -> Result<Reply, Failure> {
-    let target = &ask.target;
+pub(super) fn get(world: &World, req: &Ask) -> Result<Reply, Failure> {
+    let target = &req.target;
     let found = world.store.get(target.kind.id, target.space(), target.name()).cloned();
     let object = found.ok_or_else(|| Failure::not_found(target.kind, target.name()))?;
     if target.sub.as_deref() == Some("scale") {
@@ -67,13 +67,13 @@ pub(super) fn get(world: &World, ask: &Ask) -> Result<Reply, Failure> {
     Ok(Reply::Object { code: 200, object })
 }
 
-pub(super) fn list(world: &World, ask: &Ask) -> Result<Reply, Failure> {
-    let filter = Filter::of(ask)?;
-    let id = ask.target.kind.id;
-    let limit = ask.param("limit").and_then(|l| l.parse::<usize>().ok()).filter(|l| *l > 0);
+pub(super) fn list(world: &World, req: &Ask) -> Result<Reply, Failure> {
+    let filter = Filter::of(req)?;
+    let id = req.target.kind.id;
+    let limit = req.param("limit").and_then(|l| l.parse::<usize>().ok()).filter(|l| *l > 0);
     let mut version = world.store.version();
     let mut rest: Box<dyn Iterator<Item = (&Key, &Arc<Value>)>> = world.store.list(id, filter.namespace.as_deref());
-    if let Some(token) = ask.param("continue") {
+    if let Some(token) = req.param("continue") {
         let (at, key) = read_token(token)?;
         world.store.check_version(id, at).map_err(|_| token_expired())?;
         version = at;
@@ -123,16 +123,16 @@ fn token_expired() -> Failure {
     )
 }
 
-pub(super) fn watch(world: &World, ask: &Ask) -> Result<Reply, Failure> {
-    let filter = Filter::of(ask)?;
-    let kind = ask.target.kind;
-    let asked = ask.param("resourceVersion").unwrap_or("");
+pub(super) fn watch(world: &World, req: &Ask) -> Result<Reply, Failure> {
+    let filter = Filter::of(req)?;
+    let kind = req.target.kind;
+    let asked = req.param("resourceVersion").unwrap_or("");
     let version: u64 = if asked.is_empty() {
         0
     } else {
         asked.parse().map_err(|_| Failure::bad_request(format!("Invalid value: {asked:?}: strconv.ParseUint")))?
     };
-    let initial = ask.flag("sendInitialEvents");
+    let initial = req.flag("sendInitialEvents");
     let (version, first) = if version == 0 || initial {
         let all = world.store.list(kind.id, filter.namespace.as_deref());
         let first = all.filter(|((ns, _), o)| filter.passes(ns, o)).map(|(_, o)| o.clone()).collect();
@@ -144,8 +144,8 @@ pub(super) fn watch(world: &World, ask: &Ask) -> Result<Reply, Failure> {
         version,
         first,
         filter,
-        timeout: ask.param("timeoutSeconds").and_then(|t| t.parse().ok()),
-        bookmarks: ask.flag("allowWatchBookmarks"),
+        timeout: req.param("timeoutSeconds").and_then(|t| t.parse().ok()),
+        bookmarks: req.flag("allowWatchBookmarks"),
         initial_end: initial,
     }))
 }

@@ -1,4 +1,4 @@
-//! The table of resources the sandbox serves. A new resource is a line here; rules about a resource live elsewhere.
+//! The table of resources that the sandbox serves.
 
 /// One served resource.
 #[derive(Debug)]
@@ -10,7 +10,7 @@ pub struct Kind {
     pub version: &'static str,
     /// Plural name, as in the URL.
     pub plural: &'static str,
-    /// `plural.group`, as in error messages; the key of the storage.
+    /// `plural.group`, used in error messages and as the storage key.
     pub id: &'static str,
     /// Singular name.
     pub singular: &'static str,
@@ -22,8 +22,8 @@ pub struct Kind {
     pub short: &'static [&'static str],
     /// Subresources.
     pub sub: &'static [&'static str],
-    /// Whether `metadata.generation` counts changes of the spec.
-    pub counted: bool,
+    /// Whether spec changes increment `metadata.generation`.
+    pub has_generation: bool,
 }
 
 impl Kind {
@@ -32,12 +32,12 @@ impl Kind {
         if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
     }
 
-    /// Whether a server of this minor version has it.
+    /// Whether this minor version serves the resource.
     pub fn is_served(&self, minor: u32) -> bool {
         minor >= 36 || !self.plural.starts_with("mutatingadmissionpolic")
     }
 
-    /// Whether the status has an endpoint of its own, so that ordinary writes leave it alone.
+    /// Whether it has a status subresource, so that ordinary writes ignore `status`.
     pub fn has_status(&self) -> bool {
         self.sub.contains(&"status")
     }
@@ -45,10 +45,10 @@ impl Kind {
 
 macro_rules! kinds {
     ($($name:ident = $group:literal / $version:literal $plural:literal $id:literal $singular:literal $kind:literal
-       $namespaced:literal $short:expr, $sub:expr, $counted:literal;)*) => {
+       $namespaced:literal $short:expr, $sub:expr, $has_generation:literal;)*) => {
         $(pub(super) static $name: Kind = Kind {
             group: $group, version: $version, plural: $plural, id: $id, singular: $singular, kind: $kind,
-            namespaced: $namespaced, short: &$short, sub: &$sub, counted: $counted,
+            namespaced: $namespaced, short: &$short, sub: &$sub, has_generation: $has_generation,
         };)*
         /// Every served resource, in the order of discovery.
         pub(super) static KINDS: &[&Kind] = &[$(&$name),*];
@@ -82,10 +82,10 @@ kinds! {
     EVICTION_REQUESTS = "lifecycle.k8s.io" / "v1alpha1" "evictionrequests" "evictionrequests.lifecycle.k8s.io" "evictionrequest" "EvictionRequest" true [], ["status"], true;
     EVICTIONS = "lifecycle.k8s.io" / "v1alpha1" "evictions" "evictions.lifecycle.k8s.io" "eviction" "Eviction" true [], ["status"], true;
     VERTICAL_AUTOSCALERS = "autoscaling.k8s.io" / "v1" "verticalpodautoscalers" "verticalpodautoscalers.autoscaling.k8s.io" "verticalpodautoscaler" "VerticalPodAutoscaler" true ["vpa"], ["status"], true;
-    POLICIES = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicies" "mutatingadmissionpolicies.admissionregistration.k8s.io" "mutatingadmissionpolicy" "MutatingAdmissionPolicy" false [], [], true;
-    BINDINGS = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "mutatingadmissionpolicybinding" "MutatingAdmissionPolicyBinding" false [], [], true;
-    WARNINGS = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicies" "validatingadmissionpolicies.admissionregistration.k8s.io" "validatingadmissionpolicy" "ValidatingAdmissionPolicy" false [], ["status"], true;
-    WARNING_BINDINGS = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicybindings" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "validatingadmissionpolicybinding" "ValidatingAdmissionPolicyBinding" false [], [], true;
+    MUTATING_POLICIES = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicies" "mutatingadmissionpolicies.admissionregistration.k8s.io" "mutatingadmissionpolicy" "MutatingAdmissionPolicy" false [], [], true;
+    MUTATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "mutatingadmissionpolicybinding" "MutatingAdmissionPolicyBinding" false [], [], true;
+    VALIDATING_POLICIES = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicies" "validatingadmissionpolicies.admissionregistration.k8s.io" "validatingadmissionpolicy" "ValidatingAdmissionPolicy" false [], ["status"], true;
+    VALIDATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicybindings" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "validatingadmissionpolicybinding" "ValidatingAdmissionPolicyBinding" false [], [], true;
     ACCESS_REVIEWS = "authorization.k8s.io" / "v1" "selfsubjectaccessreviews" "selfsubjectaccessreviews.authorization.k8s.io" "selfsubjectaccessreview" "SelfSubjectAccessReview" false [], [], false;
 }
 

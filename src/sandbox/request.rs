@@ -1,4 +1,4 @@
-//! One request, taken apart: method, target, query, headers. May not: answer it.
+//! A parsed API request: method, target, query and headers.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::answer::Failure;
 use super::route::Target;
 
-/// What a request to a resource asks for.
+/// A request to a resource.
 #[derive(Clone, Debug)]
 pub(super) struct Ask {
     pub method: http::Method,
@@ -43,7 +43,7 @@ impl Ask {
         self.flag("watch")
     }
 
-    /// The verb that access rules are written in.
+    /// The RBAC verb.
     pub(super) fn verb(&self) -> &'static str {
         let named = self.target.name.is_some();
         match (self.method.as_str(), named) {
@@ -59,7 +59,7 @@ impl Ask {
         }
     }
 
-    /// Whether nothing may be stored. Any other value than `All` is refused.
+    /// Whether this is a dry run. Values other than `All` are rejected.
     pub(super) fn dry_run(&self, options: &str) -> Result<bool, Failure> {
         match self.param("dryRun") {
             None => Ok(false),
@@ -73,26 +73,26 @@ impl Ask {
         }
     }
 
-    /// Who writes, as `managedFields` will say.
+    /// The field manager, which defaults to the user agent's name.
     pub(super) fn manager(&self) -> String {
         let agent = || self.agent.split('/').next().unwrap_or_default().to_owned();
         self.param("fieldManager").map_or_else(agent, str::to_owned)
     }
 
-    /// The body as JSON; YAML is read too.
+    /// Parses the body as JSON or YAML.
     pub(super) fn object(&self) -> Result<Value, Failure> {
         parse(&self.content_type, &self.body)
     }
 }
 
-/// A body as JSON; YAML is read too.
+/// Parses a body as JSON or YAML.
 pub(super) fn parse(content_type: &str, body: &[u8]) -> Result<Value, Failure> {
     let wrong = |why: String| {
         let message = format!("the object provided is unrecognized (must be of type Object): {why}");
         Failure::bad_request(message)
     };
     if content_type.contains("protobuf") {
-        return Err(Failure::new(415, "UnsupportedMediaType", "the sandbox speaks JSON and YAML only"));
+        return Err(Failure::new(415, "UnsupportedMediaType", "the sandbox supports only JSON and YAML"));
     }
     if content_type.contains("yaml") {
         let text = std::str::from_utf8(body).map_err(|e| wrong(e.to_string()))?;

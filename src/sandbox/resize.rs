@@ -1,5 +1,4 @@
-//! Writes to `pods/NAME/resize`: what of the written pod counts, and what the server refuses (422). Pure.
-//! Refusals by admission (403) are in `admission`.
+//! The `pods/NAME/resize` subresource: its update strategy and validation (422). Admission (403) runs afterwards.
 
 use serde_json::Value;
 
@@ -7,7 +6,7 @@ use super::answer::{Cause, Failure};
 use super::defaults;
 use super::{resources, whole_pod};
 
-/// The pod that a write asks for: the old one with the resources (and resize policies) of the written one.
+/// The old pod with the written pod's resources and resize policies.
 pub(super) fn prepare(old: &Value, written: &Value) -> Value {
     let mut pod = old.clone();
     for field in ["containers", "initContainers"] {
@@ -41,7 +40,7 @@ pub(super) fn prepare(old: &Value, written: &Value) -> Value {
     pod
 }
 
-/// What the server finds wrong with a resize, all causes together.
+/// Validates a resize and reports all causes together.
 pub(super) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), Failure> {
     let name = old["metadata"]["name"].as_str().unwrap_or_default();
     let refuse = |causes: &[Cause]| Err(Failure::invalid("", "Pod", name, causes));
@@ -80,13 +79,13 @@ fn same_containers(old: &Value, new: &Value) -> Vec<Cause> {
         let list = |pod: &Value| pod["spec"][field].as_array().cloned().unwrap_or_default();
         let (before, after) = (list(old), list(new));
         if before.len() != after.len() {
-            let sentence = "containers may not be added or removed on resize";
-            causes.push(Cause::forbidden(format!("spec.{field}"), sentence));
+            let detail = "containers may not be added or removed on resize";
+            causes.push(Cause::forbidden(format!("spec.{field}"), detail));
             continue;
         }
         for (index, _) in before.iter().zip(&after).enumerate().filter(|(_, (a, b))| a["name"] != b["name"]) {
-            let sentence = "containers may not be renamed or reordered on resize";
-            causes.push(Cause::forbidden(format!("spec.{field}[{index}].name"), sentence));
+            let detail = "containers may not be renamed or reordered on resize";
+            causes.push(Cause::forbidden(format!("spec.{field}[{index}].name"), detail));
         }
     }
     causes
@@ -124,12 +123,12 @@ fn memory_limits_of_1_33(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
         let at = format!("spec.containers[{index}].resources.limits[memory]");
         match (limit(before), limit(after)) {
             (Some(was), Some(is)) if is < was => {
-                let sentence = "memory limits cannot be decreased unless resizePolicy is RestartContainer";
-                causes.push(Cause::forbidden(at, sentence));
+                let detail = "memory limits cannot be decreased unless resizePolicy is RestartContainer";
+                causes.push(Cause::forbidden(at, detail));
             }
             (None, Some(_)) => {
-                let sentence = "memory limits cannot be added unless resizePolicy is RestartContainer";
-                causes.push(Cause::forbidden(at, sentence));
+                let detail = "memory limits cannot be added unless resizePolicy is RestartContainer";
+                causes.push(Cause::forbidden(at, detail));
             }
             _ => {}
         }
@@ -183,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_in_the_words_of_a_real_server() {
+    fn validation_errors_match_the_api_server() {
         let old = pod(burstable());
         for (new, words) in [
             (json!({"requests": {"cpu": "30m", "memory": "20Mi"}, "limits": {"memory": "64Mi"}}), ""),
@@ -217,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_is_not_there_and_a_mirror_pod() {
+    fn unknown_containers_and_mirror_pods_are_rejected() {
         let old = pod(burstable());
         let mut new = old.clone();
         new["spec"]["containers"].as_array_mut().expect("a list").push(json!({"name": "nope"}));

@@ -1,4 +1,4 @@
-//! Arithmetic over `resources` blocks of pods: amounts, sums, `QoS` class, canonical text. Pure. May not: decide.
+//! Calculations on pod `resources`: amounts, sums, `QoS` class and canonical form.
 
 use serde_json::{Map, Value, json};
 
@@ -28,8 +28,8 @@ impl Amounts {
         if resource == "cpu" { self.cpu } else { self.memory }
     }
 
-    pub(super) fn fits(self, room: Self) -> bool {
-        self.cpu <= room.cpu && self.memory <= room.memory
+    pub(super) fn fits(self, capacity: Self) -> bool {
+        self.cpu <= capacity.cpu && self.memory <= capacity.memory
     }
 }
 
@@ -48,7 +48,7 @@ fn amounts(resources: &Value, section: &str) -> Amounts {
     Amounts { cpu: of("cpu"), memory: of("memory") }
 }
 
-/// An amount as the server writes it.
+/// Formats an amount as a canonical quantity.
 pub(super) fn text(resource: &str, amount: i64) -> String {
     let text = match resource {
         "cpu" => format!("{amount}m"),
@@ -58,7 +58,7 @@ pub(super) fn text(resource: &str, amount: i64) -> String {
     quantity::canonical(&text).unwrap_or(text)
 }
 
-/// Whether two `resources` blocks ask for the same, by number.
+/// Whether two `resources` blocks are numerically equal.
 pub(super) fn same(a: &Value, b: &Value) -> bool {
     ["requests", "limits"].iter().all(|section| {
         let keys = |v: &Value| v[section].as_object().map_or(0, Map::len);
@@ -89,20 +89,20 @@ pub(super) fn together(spec: &Value, section: &str) -> Amounts {
     running.max(starting)
 }
 
-/// What the pod as a whole asks for, where it says so, otherwise this.
+/// The pod-level requests where set, else `otherwise`.
 pub(super) fn whole(own: &Value, otherwise: Amounts) -> Amounts {
     let of = |resource| amount(own, "requests", resource).unwrap_or_else(|| otherwise.get(resource));
     Amounts { cpu: of("cpu"), memory: of("memory") }
 }
 
-/// What a pod asks of a node: its containers together, or what it asks for as a whole; its overhead comes on top.
+/// A pod's effective requests: pod-level or aggregate container requests, plus overhead.
 pub(super) fn pod_requests(spec: &Value) -> Amounts {
     let overhead = |resource| amount(spec, "overhead", resource).unwrap_or(0);
     whole(&spec["resources"], together(spec, "requests"))
         .plus(Amounts { cpu: overhead("cpu"), memory: overhead("memory") })
 }
 
-/// The `QoS` class, over all containers and init containers, or over what the pod has as a whole.
+/// The `QoS` class, from pod-level resources if set, else from all containers and init containers.
 pub(super) fn qos(spec: &Value) -> &'static str {
     let (mut any, mut guaranteed) = (false, true);
     let containers = ["containers", "initContainers"].into_iter().filter_map(|field| spec[field].as_array()).flatten();
@@ -122,7 +122,7 @@ pub(super) fn qos(spec: &Value) -> &'static str {
     }
 }
 
-/// The same, and requests from limits, which only pods get, not templates.
+/// Canonicalizes quantities and defaults requests to limits. Applies to pods, not templates.
 pub(super) fn normalise(spec: &mut Value) -> Result<(), String> {
     canonical(spec)?;
     for field in ["containers", "initContainers"] {
@@ -139,8 +139,7 @@ pub(super) fn normalise(spec: &mut Value) -> Result<(), String> {
     Ok(())
 }
 
-/// Rewrites every quantity of a pod spec into its canonical text, as decoding does. The error names the text that is no
-/// quantity.
+/// Canonicalizes every quantity in a pod spec. The error is the invalid text.
 pub(super) fn canonical(spec: &mut Value) -> Result<(), String> {
     if spec["resources"].is_object() {
         normalise_block(&mut spec["resources"])?;

@@ -1,8 +1,7 @@
-//! From a URL to what is asked. May not: look anything up in storage.
+//! URL routing.
 
 use super::registry::{self, Kind};
 
-/// What a path means.
 #[derive(Debug)]
 pub(super) enum Route {
     /// `/api`
@@ -23,7 +22,7 @@ pub(super) enum Route {
     Nothing,
 }
 
-/// A resource, and as much of an address in it as the path gives.
+/// A resource, with the namespace, name and subresource from the path.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub kind: &'static Kind,
@@ -33,7 +32,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Namespace for storage: empty for cluster-wide objects.
+    /// The namespace, or an empty string for cluster-scoped objects.
     pub(super) fn space(&self) -> &str {
         self.namespace.as_deref().unwrap_or_default()
     }

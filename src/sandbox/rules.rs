@@ -1,5 +1,5 @@
-//! Knobs: how pods and kubelets misbehave. A behaviour comes from the sandbox's default, then from rules set by tests,
-//! then from the pod's own annotations (`sandbox.kapr.dev/…`), later ones winning. May not: act.
+//! Configurable pod and kubelet behavior. In increasing precedence: the sandbox's default, rules set by tests, and the
+//! pod's `sandbox.kapr.dev/…` annotations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,32 +8,32 @@ use serde_json::Value;
 
 use super::quantity;
 
-/// The annotation prefix under which a manifest can set each knob.
+/// The prefix of the behavior annotations.
 pub const ANNOTATION_PREFIX: &str = "sandbox.kapr.dev/";
 
-/// How one pod, its kubelet and its runtime behave. The text in parentheses is the annotation's name.
+/// The behavior of a pod, its kubelet and its runtime. Annotation names are in parentheses.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is one knob of a manifest")]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent annotation")]
 pub struct Behaviour {
     /// From binding to running containers (`start-delay`).
     pub start_delay: Duration,
     /// From running to ready (`ready-delay`).
     pub ready_delay: Duration,
-    /// From a deletion to the end of the containers, at most the grace period (`stop-delay`).
+    /// From deletion to container exit, at most the grace period (`stop-delay`).
     pub stop_delay: Duration,
     /// From a resize in the API to the kubelet's first status (`resize-delay`).
     pub resize_delay: Duration,
-    /// From the kubelet's first status to the runtime's change (`actuation-delay`).
+    /// From the kubelet's first status to actuation (`actuation-delay`).
     pub actuation_delay: Duration,
-    /// From a container's end to its next start, for a resize with `RestartContainer` (`restart-delay`).
+    /// From container exit to restart, for a resize with `RestartContainer` (`restart-delay`).
     pub restart_delay: Duration,
-    /// From a refused actuation to the reason `Error` in the status (`error-delay`).
+    /// From a failed actuation to the reason `Error` in the status (`error-delay`).
     pub error_delay: Duration,
-    /// Between two tries of a refused actuation (`retry-period`).
+    /// Retry interval of a failed actuation (`retry-period`).
     pub retry_period: Duration,
     /// Memory in use in each container, in bytes (`memory-usage`).
     pub memory_usage: i64,
-    /// CPU that each container would use if nothing held it back, in millicores (`cpu-demand`).
+    /// Unthrottled CPU usage of each container, in millicores (`cpu-demand`).
     pub cpu_demand: i64,
     /// CPU that a busy node leaves to each container, in millicores (`cpu-granted`).
     pub cpu_granted: Option<i64>,
@@ -49,26 +49,24 @@ pub struct Behaviour {
     pub unscraped: bool,
     /// The kubelet admits a resize and never actuates it (`stubborn`).
     pub stubborn: bool,
-    /// The kubelet writes admission and actuation as one status, as a loaded one does (`coalesces`).
+    /// The kubelet reports admission and actuation in one status update, as it does under load (`coalesces`).
     pub coalesces: bool,
-    /// The kubelet reads nothing of the pod's changes (`deaf`).
+    /// The kubelet ignores spec changes (`deaf`).
     pub deaf: bool,
-    /// The containers crash this long after a resize, again and again while the values differ from those they were
-    /// born with (`crash-after-resize`).
+    /// The containers crash this long after a resize, repeatedly, until their initial resources are restored
+    /// (`crash-after-resize`).
     pub crash_after_resize: Option<Duration>,
-    /// The same, as `OOMKilled` (`oom-after-resize`).
+    /// Like `crash_after_resize`, but as `OOMKilled` (`oom-after-resize`).
     pub oom_after_resize: Option<Duration>,
-    /// The pod stops being ready after a resize, while the values differ from those it was born with
-    /// (`unready-after-resize`).
+    /// The pod is unready after a resize, until its initial resources are restored (`unready-after-resize`).
     pub unready_after_resize: bool,
     /// The pod never becomes ready (`never-ready`).
     pub never_ready: bool,
-    /// The runtime reports other values than those asked for (1m of CPU and 4 KiB of memory more) (`diverges`).
+    /// The runtime reports 1m of CPU and 4 KiB of memory more than requested (`diverges`).
     pub diverges: bool,
-    /// An admission policy of the cluster raises each CPU request of a resize to at least this, in millicores
-    /// (`cpu-floor`).
+    /// Admission raises each CPU request in a resize to at least this many millicores (`cpu-floor`).
     pub cpu_floor: Option<i64>,
-    /// The node runs the static CPU manager: a change of CPU of a Guaranteed pod is infeasible (`static-cpu`).
+    /// The node uses the static CPU manager, so CPU resizes of Guaranteed pods are infeasible (`static-cpu`).
     pub static_cpu: bool,
 }
 
@@ -150,7 +148,7 @@ struct Rule {
     change: Change,
 }
 
-/// The default behaviour and what tests have changed of it.
+/// The default behavior and its overrides.
 pub(super) struct Rules {
     base: Behaviour,
     rules: Vec<Rule>,
@@ -169,7 +167,7 @@ impl Rules {
         self.rules.clear();
     }
 
-    /// How a pod behaves now.
+    /// A pod's effective behavior.
     pub(super) fn of(&self, pod: &Value) -> Behaviour {
         let mut behaviour = self.base.clone();
         let metadata = &pod["metadata"];

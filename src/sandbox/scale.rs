@@ -1,4 +1,4 @@
-//! The `scale` subresource: another view of `spec.replicas`. May not: store.
+//! The `scale` subresource.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ pub(super) fn of(object: &Value) -> Value {
     })
 }
 
-/// The workload with the replicas and the version of a written Scale.
+/// The workload with a Scale's replicas and resourceVersion applied.
 pub(super) fn applied(object: &Value, scale: &Value) -> Value {
     let mut object = object.clone();
     object["spec"]["replicas"] = scale["spec"].get("replicas").cloned().unwrap_or_else(|| 0.into());

@@ -1,4 +1,4 @@
-//! Gives pods a node: the first one by name that is ready, allowed and has room. May not: look at kubelets' resizes.
+//! The scheduler: binds a pod to the first node, by name, that is ready, eligible and has capacity.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use super::resources;
 use super::storage::Key;
 use super::world::{World, condition, is_deleting};
 
-/// Binds a pod to a node, or says in its status why not.
+/// Binds a pod to a node, or marks it unschedulable.
 pub(super) fn schedule(world: &mut World, key: &Key) {
     let Some(pod) = world.get(&PODS, key) else {
         world.kubelets.unscheduled.remove(key);
@@ -25,8 +25,8 @@ pub(super) fn schedule(world: &mut World, key: &Key) {
     let only = meant_for(&pod);
     let found =
         world.kubelets.nodes.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)).find(|(_, node)| {
-            let room = node.allocatable.minus(node.reserved);
-            admits(node, &pod) && node.pods < node.pods_allowed && want.fits(room)
+            let free = node.allocatable.minus(node.reserved);
+            admits(node, &pod) && node.pods < node.pods_allowed && want.fits(free)
         });
     match found.map(|(name, _)| name.clone()) {
         Some(node) => bind(world, key, &node),
@@ -34,13 +34,13 @@ pub(super) fn schedule(world: &mut World, key: &Key) {
     }
 }
 
-/// The one node that a pod of a `DaemonSet` may go to.
+/// The node that a DaemonSet pod is pinned to.
 pub(super) fn meant_for(pod: &Value) -> Option<&str> {
     let required = &pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
     required["nodeSelectorTerms"][0]["matchFields"][0]["values"][0].as_str()
 }
 
-/// Whether a node takes a pod at all, room aside.
+/// Whether a node is eligible for a pod, ignoring capacity.
 pub(super) fn admits(node: &NodeRun, pod: &Value) -> bool {
     let selector = pod["spec"]["nodeSelector"].as_object();
     let selected = selector.into_iter().flatten().all(|(key, value)| node.labels.get(key) == Some(value));
@@ -52,7 +52,7 @@ pub(super) fn admits(node: &NodeRun, pod: &Value) -> bool {
     node.ready && !node.unschedulable && selected && !tainted
 }
 
-/// Gives a pod its node.
+/// Binds a pod to a node.
 pub(super) fn bind(world: &mut World, key: &Key, node: &str) {
     let (now, minor) = (world.clock.stamp(), world.minor());
     world.kubelets.unscheduled.remove(key);
@@ -60,7 +60,7 @@ pub(super) fn bind(world: &mut World, key: &Key, node: &str) {
         pod["spec"]["nodeName"] = node.into();
         pod["status"]["conditions"] = json!([scheduled(pod, "True", &now, minor)]);
     });
-    // What it takes counts before the next pod gets its node.
+    // Reserve its requests before the next pod is scheduled.
     kubelet::read(world, key);
 }
 
@@ -82,8 +82,8 @@ fn refuse(world: &mut World, key: &Key, pod: &Value) {
     let want = resources::pod_requests(&pod["spec"]);
     let lacks = |cpu: bool| {
         let short = world.kubelets.nodes.values().filter(|n| {
-            let room = n.allocatable.minus(n.reserved);
-            if cpu { want.cpu > room.cpu } else { want.memory > room.memory }
+            let free = n.allocatable.minus(n.reserved);
+            if cpu { want.cpu > free.cpu } else { want.memory > free.memory }
         });
         short.count()
     };

@@ -1,4 +1,4 @@
-//! Label and field selectors. May not: read storage.
+//! Label and field selectors.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! From an HTTP request to its answer: log, interceptor, route, access, the verb, the form. And the task in which the
-//! cluster's machinery runs. May not: know sockets.
+//! The request pipeline (log, interceptor, routing, authorization, handler, encoding) and the background task that runs
+//! controllers and timers.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -22,10 +22,10 @@ use super::route::{Route, Target, route};
 use super::world::World;
 use super::{SandboxConfig, controllers, deletes, discovery, eviction, kubelet, prometheus, writes};
 
-/// The body of an answer: bytes, or the stream of a watch.
+/// A response body: bytes or a watch stream.
 pub type SandboxBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
-/// What all handles of a sandbox share.
+/// The state shared by all handles of a sandbox.
 pub(super) struct Shared {
     world: Mutex<World>,
     wake: Arc<Notify>,
@@ -42,7 +42,7 @@ impl Drop for Shared {
 }
 
 impl Shared {
-    /// A new cluster and the task in which it lives; the task ends when the last handle is gone.
+    /// Creates the cluster and spawns its task, which ends when the last handle is dropped.
     pub(super) fn start(config: SandboxConfig) -> Arc<Self> {
         let wake = Arc::new(Notify::new());
         let (sender, versions) = watch::channel(0);
@@ -65,7 +65,7 @@ impl Shared {
         shared
     }
 
-    /// Runs with the state of the cluster.
+    /// Calls `with` while holding the state lock.
     pub(super) fn world<T>(&self, with: impl FnOnce(&mut World) -> T) -> T {
         with(&mut self.world.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -75,7 +75,7 @@ impl Shared {
     }
 
     fn turn(&self) -> Next {
-        /// Pieces of work before requests get a turn.
+        /// Work items to process before yielding to requests.
         const PIECES: usize = 256;
         self.world(|world| {
             for _ in 0..PIECES {
@@ -96,7 +96,7 @@ impl Shared {
         hook.map_or(Fault::None, |hook| hook(phase, seen))
     }
 
-    /// Answers a request.
+    /// Handles a request.
     pub(super) async fn handle(
         self: Arc<Self>,
         request: Request<Bytes>,
@@ -139,17 +139,17 @@ impl Shared {
         seen
     }
 
-    /// Answers what is for the sandbox's Prometheus.
+    /// Handles the request if it is for Prometheus.
     fn metrics(&self, request: &Request<Bytes>) -> Option<Result<Response<SandboxBody>, ConnectionLost>> {
         let (method, uri) = (request.method().as_str(), request.uri());
-        let told = self.world(|world| {
+        let reply = self.world(|world| {
             Some(match prometheus::below(world, uri.path())? {
                 Ok(place) => prometheus::answer(world, method, place, uri.query().unwrap_or_default(), request.body()),
-                Err(told) => Some(told),
+                Err(reply) => Some(reply),
             })
         })?;
-        let answered = told.ok_or(ConnectionLost);
-        Some(answered.map(|told| response(told.code, told.content_type, Full::new(told.body).boxed_unsync())))
+        let answered = reply.ok_or(ConnectionLost);
+        Some(answered.map(|reply| response(reply.code, reply.content_type, Full::new(reply.body).boxed_unsync())))
     }
 
     fn answer(self: Arc<Self>, request: Request<Bytes>) -> Response<SandboxBody> {
@@ -186,7 +186,7 @@ impl Shared {
         body: Bytes,
     ) -> Result<Response<SandboxBody>, Failure> {
         let header = |name| parts.headers.get(name).and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
-        let ask = Ask {
+        let req = Ask {
             method: parts.method.clone(),
             target,
             query: request::query(parts.uri.query().unwrap_or_default()),
@@ -196,18 +196,18 @@ impl Shared {
             body,
         };
         let denied = self.denied.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let kind = ask.target.kind;
+        let kind = req.target.kind;
         if kind.plural == "selfsubjectaccessreviews" {
-            let review = access::review(&denied, ask.object()?);
+            let review = access::review(&denied, req.object()?);
             return Ok(json_response(201, review.to_string().into()));
         }
-        access::check(&denied, &ask)?;
-        let form = Form::of(&ask.accept, ask.param("includeObject"));
-        let (reply, now) = self.world(|world| (perform_verb(world, &ask), world.clock.wall().as_second()));
+        access::check(&denied, &req)?;
+        let form = Form::of(&req.accept, req.param("includeObject"));
+        let (reply, now) = self.world(|world| (perform_verb(world, &req), world.clock.wall().as_second()));
         Ok(match reply? {
             Reply::Object { code, object } => {
                 let mut bytes = Vec::new();
-                let form = if ask.target.sub.is_some() { Form::Whole } else { form };
+                let form = if req.target.sub.is_some() { Form::Whole } else { form };
                 form.write_one(kind, &object, now, &mut bytes);
                 json_response(code, bytes.into())
             }
@@ -231,28 +231,28 @@ enum Next {
     WhenWoken,
 }
 
-fn perform_verb(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
-    let (named, sub) = (ask.target.name.is_some(), ask.target.sub.as_deref());
-    match (ask.method.as_str(), named, sub) {
-        ("GET", _, None) if ask.is_watch() => reads::watch(world, ask),
-        ("GET", true, _) => reads::get(world, ask),
-        ("GET", false, None) => reads::list(world, ask),
-        ("POST", true, Some("eviction")) => eviction::evict(world, ask),
-        ("POST", true, Some("binding")) => bind(world, ask),
-        ("POST", false, None) => writes::create(world, ask),
-        ("PUT", true, _) => writes::update(world, ask),
-        ("PATCH", true, _) => writes::patch(world, ask),
-        ("DELETE", true, None) => deletes::delete(world, ask),
-        ("DELETE", false, None) => deletes::delete_collection(world, ask),
+fn perform_verb(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+    let (named, sub) = (req.target.name.is_some(), req.target.sub.as_deref());
+    match (req.method.as_str(), named, sub) {
+        ("GET", _, None) if req.is_watch() => reads::watch(world, req),
+        ("GET", true, _) => reads::get(world, req),
+        ("GET", false, None) => reads::list(world, req),
+        ("POST", true, Some("eviction")) => eviction::evict(world, req),
+        ("POST", true, Some("binding")) => bind(world, req),
+        ("POST", false, None) => writes::create(world, req),
+        ("PUT", true, _) => writes::update(world, req),
+        ("PATCH", true, _) => writes::patch(world, req),
+        ("DELETE", true, None) => deletes::delete(world, req),
+        ("DELETE", false, None) => deletes::delete_collection(world, req),
         _ => Err(Failure::method_not_allowed()),
     }
 }
 
-fn bind(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
-    let binding = ask.object()?;
-    let key = (ask.target.space().to_owned(), ask.target.name().to_owned());
-    if world.get(ask.target.kind, &key).is_none() {
-        return Err(Failure::not_found(ask.target.kind, &key.1));
+fn bind(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+    let binding = req.object()?;
+    let key = (req.target.space().to_owned(), req.target.name().to_owned());
+    if world.get(req.target.kind, &key).is_none() {
+        return Err(Failure::not_found(req.target.kind, &key.1));
     }
     super::scheduler::bind(world, &key, binding["target"]["name"].as_str().unwrap_or_default());
     let done =
@@ -270,7 +270,7 @@ async fn perform(fault: Fault) -> Result<Option<Response<SandboxBody>>, Connecti
         Fault::Answer(failure) => Ok(Some(failed(&failure))),
         Fault::Drop => Err(ConnectionLost),
         Fault::Hang => {
-            // For ever: the caller gives up, or is gone.
+            // Hang until the caller gives up.
             loop {
                 tokio::time::sleep(Duration::from_hours(1)).await;
             }
@@ -303,14 +303,14 @@ fn failed(failure: &Failure) -> Response<SandboxBody> {
     response
 }
 
-/// The first half of an answer.
+/// Truncates a response to its first half.
 async fn cut(response: Response<SandboxBody>) -> Response<SandboxBody> {
     let (parts, body) = response.into_parts();
     let bytes = body.collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
     Response::from_parts(parts, Full::new(bytes.slice(..bytes.len() / 2)).boxed_unsync())
 }
 
-/// A watch that ends before its time.
+/// Ends a watch early.
 fn ending(response: Response<SandboxBody>, after: Duration, how: WatchEnd) -> Response<SandboxBody> {
     let (parts, body) = response.into_parts();
     let last = match how {

@@ -1,4 +1,4 @@
-//! Objects, versions and the watch log. Knows no rules: whoever writes has already decided.
+//! Object storage: resource versions and the watch log. It performs no validation.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub(super) type Key = (String, String);
 pub(super) struct Change {
     pub version: u64,
     pub namespace: String,
-    /// The object after the change; for a deletion as it was last, with the version of the deletion.
+    /// The object after the change. For a deletion, its last state with the deletion's resourceVersion.
     pub object: Arc<Value>,
     /// The object before the change; `None` for a creation.
     pub before: Option<Arc<Value>>,
@@ -77,7 +77,7 @@ impl Storage {
         }
     }
 
-    /// Stores an object under a new version and answers both it and the one before.
+    /// Stores an object with a new resourceVersion. Returns the new and the previous object.
     pub(super) fn put(
         &mut self,
         id: &'static str,
@@ -94,7 +94,7 @@ impl Storage {
         (object, before)
     }
 
-    /// Removes an object and answers it as the watchers see it for the last time.
+    /// Removes an object and returns its final state.
     pub(super) fn remove(&mut self, id: &'static str, namespace: &str, name: &str) -> Option<Arc<Value>> {
         let table = self.tables.get_mut(id)?;
         let before = table.objects.remove(&(namespace.to_owned(), name.to_owned()))?;
@@ -124,7 +124,7 @@ impl Storage {
         }
     }
 
-    /// Forgets the watch log, as compaction does: watches and list pages from before answer 410.
+    /// Compacts the watch log. Older watches and continue tokens get 410.
     pub(super) fn compact(&mut self) {
         let version = self.version;
         for table in self.tables.values_mut() {
@@ -133,7 +133,7 @@ impl Storage {
         }
     }
 
-    /// Whether a reader at this version has lost changes.
+    /// Returns 410 if changes after `version` have been compacted.
     pub(super) fn check_version(&self, id: &str, version: u64) -> Result<(), Failure> {
         match self.tables.get(id) {
             Some(table) if version < table.dropped => Err(Failure::expired(version, table.dropped)),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_older_than_the_window_is_told_so() {
+    fn a_version_older_than_the_window_is_expired() {
         let storage = store(2, &["x", "y", "z"]);
         assert_eq!(storage.since("pods", 1).map_err(|f| f.code).err(), Some(410));
         assert_eq!(storage.since("pods", 2).map(|c| c.len()), Ok(2));

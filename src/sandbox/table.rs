@@ -1,4 +1,4 @@
-//! Tables for `kubectl get`: the columns of the resources people look at, name and age for the rest.
+//! Server-side tables for `kubectl get`. Resources without specific columns show name and age.
 
 use serde_json::{Value, json};
 
@@ -120,7 +120,7 @@ fn eviction_status(object: &Value) -> Value {
     ended.unwrap_or_else(|| begun.to_owned()).into()
 }
 
-/// `NAME (2/3)`; the last one that had a turn once all are over.
+/// `NAME (2/3)` of the most recently activated responder.
 fn active_responder(eviction: &Value) -> Value {
     let all = eviction["status"]["targetResponders"].as_array().map_or(&[][..], Vec::as_slice);
     let last = all.iter().rposition(|responder| responder["state"] != "Inactive");

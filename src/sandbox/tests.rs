@@ -1,4 +1,4 @@
-//! The sandbox as its users see it: workloads come up, resizes take the course of a real kubelet, faults show.
+//! Tests of the sandbox through its API: workloads, resizes and faults.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ spec:
 
 async fn with_web(replicas: usize, config: SandboxConfig) -> Sandbox {
     let sandbox = Sandbox::start(config).await;
-    sandbox.apply_yaml(&deployment(replicas)).await.expect("the server takes a Deployment");
+    sandbox.apply_yaml(&deployment(replicas)).await.expect("the Deployment is created");
     sandbox.wait_until(MINUTE, |v| v.ready_pods("default", "web-") == replicas).await.expect("pods become ready");
     sandbox
 }
@@ -58,7 +58,7 @@ async fn a_deployment_comes_up_and_rolls() {
     let web = view.get("deployments", "default", "web").expect("the deployment");
     assert_eq!(web["status"]["readyReplicas"], 3);
     let changed = deployment(3).replace("web:1", "web:2");
-    sandbox.apply_yaml(&changed).await.expect("the server takes the change");
+    sandbox.apply_yaml(&changed).await.expect("the update is accepted");
     let rolled = |view: &View| {
         let pods = view.list("pods", "default");
         pods.len() == 3
@@ -96,12 +96,12 @@ async fn a_resize_shows_the_old_resources_under_the_new_generation_first() {
     assert_eq!(early["containerStatuses"][0]["resources"]["requests"]["cpu"], "100m");
     assert_eq!(early["containerStatuses"][0]["allocatedResources"]["cpu"], "200m");
     let done = |v: &View| status(v, &name)["containerStatuses"][0]["resources"]["requests"]["cpu"] == "200m";
-    let view = sandbox.wait_until(MINUTE, done).await.expect("the kubelet does it");
+    let view = sandbox.wait_until(MINUTE, done).await.expect("the resize is applied");
     assert_eq!(status(&view, &name)["conditions"][0]["type"], "PodReadyToStartContainers");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deferred_resize_goes_on_when_another_pod_shrinks() {
+async fn a_deferred_resize_proceeds_when_another_pod_shrinks() {
     let nodes = vec![NodeConfig::new("only", "350m", "64Gi")];
     let sandbox = with_web(2, SandboxConfig { nodes, ..SandboxConfig::default() }).await;
     let pods: Api<Pod> = Api::default_namespaced(sandbox.client());
@@ -122,11 +122,11 @@ async fn a_deferred_resize_goes_on_when_another_pod_shrinks() {
     );
     pods.patch_resize(&names[1], &PatchParams::default(), &cpu("50m")).await.expect("a resize");
     let done = |v: &View| status(v, &names[0])["containerStatuses"][0]["resources"]["requests"]["cpu"] == "300m";
-    sandbox.wait_until(MINUTE, done).await.expect("it goes on");
+    sandbox.wait_until(MINUTE, done).await.expect("it proceeds");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_after_a_resize_is_healed_by_going_back() {
+async fn a_crash_after_a_resize_recovers_on_rollback() {
     let sandbox = with_web(1, SandboxConfig::default()).await;
     sandbox.behave("default", "web-", |b| b.crash_after_resize = Some(Duration::from_secs(5)));
     let (pods, pod) = first_pod(&sandbox).await;
@@ -166,14 +166,13 @@ async fn the_same_seed_gives_the_same_names() {
     assert_eq!((one.len(), &one), (3, &two));
 }
 
-/// Thousands of pods are a matter of seconds even without optimisation: no controller looks at all pods for each.
-/// Names are drawn until they are free, so none is lost to a collision.
+/// No controller may scan all pods for each pod, and generated name collisions must not lose pods.
 #[tokio::test(start_paused = true)]
 async fn thousands_of_pods_in_one_workload() {
     let nodes = vec![NodeConfig::new("big", "2k", "2Ti")];
     let sandbox = with_web(0, SandboxConfig { nodes, watch_window: 50_000, ..SandboxConfig::default() }).await;
     let real = std::time::Instant::now();
-    sandbox.apply_yaml(&deployment(2_000)).await.expect("the server takes a Deployment");
+    sandbox.apply_yaml(&deployment(2_000)).await.expect("the Deployment is created");
     let up = async {
         let deployments: Api<k8s_openapi::api::apps::v1::Deployment> = Api::default_namespaced(sandbox.client());
         loop {
@@ -190,11 +189,11 @@ async fn thousands_of_pods_in_one_workload() {
     let listed = real.elapsed().saturating_sub(started);
     let name = pod.metadata.name.expect("a name");
     pods.patch_resize(&name, &PatchParams::default(), &cpu("150m")).await.expect("a resize");
-    // Generous: the machine may be busy. What this catches is a square: it would take many minutes.
+    // The bound is generous for busy machines. Quadratic behavior would take many minutes.
     assert!(started < 2 * MINUTE && listed < MINUTE, "{started:?}, {listed:?}");
 }
 
-/// A pod of its own with this CPU, priority class and label.
+/// A bare pod with this CPU request and priority class.
 fn lone(name: &str, cpu: &str, class: &str) -> String {
     format!(
         "
@@ -226,13 +225,18 @@ kind: PriorityClass
 metadata: {name: low}
 value: 1";
 
-/// One node with 2 CPU. The first pod wants 900m; answers the names of the pods that are left, and why it waits.
-async fn who_stays(version: Version, class: &str, others: &[(&str, &str, &str)], budget: &str) -> (Vec<String>, Value) {
+/// Resizes the first pod to 900m on a 2-CPU node. Returns the remaining pods and the resize's pending reason.
+async fn resize_with_preemption(
+    version: Version,
+    class: &str,
+    others: &[(&str, &str, &str)],
+    budget: &str,
+) -> (Vec<String>, Value) {
     let nodes = vec![NodeConfig::new("only", "2", "64Gi")];
     let sandbox = Sandbox::start(SandboxConfig { version, nodes, ..SandboxConfig::default() }).await;
     let pods = others.iter().map(|(name, cpu, class)| lone(name, cpu, class)).collect::<String>();
     let all = format!("{CLASSES}{}{pods}{budget}", lone("a-first", "200m", class));
-    sandbox.apply_yaml(&all).await.expect("the server takes the pods");
+    sandbox.apply_yaml(&all).await.expect("the pods are created");
     sandbox.wait_until(MINUTE, |v| v.ready_pods("default", "") == others.len() + 1).await.expect("all run");
     let pods: Api<Pod> = Api::default_namespaced(sandbox.client());
     pods.patch_resize("a-first", &PatchParams::default(), &cpu("900m")).await.expect("a resize");
@@ -244,41 +248,45 @@ async fn who_stays(version: Version, class: &str, others: &[(&str, &str, &str)],
 }
 
 #[tokio::test(start_paused = true)]
-async fn on_1_38_a_resize_that_does_not_fit_ends_pods_of_lower_priority() {
+async fn on_1_38_a_resize_preempts_lower_priority_pods() {
     let (new, old) = (Version::V1_38, Version::V1_37);
     let one = [("low", "1400m", "low")];
-    assert_eq!(who_stays(new, "high", &one, "").await, (vec!["a-first".to_owned()], Value::Null));
+    assert_eq!(resize_with_preemption(new, "high", &one, "").await, (vec!["a-first".to_owned()], Value::Null));
     let both = vec!["a-first".to_owned(), "low".to_owned()];
-    assert_eq!(who_stays(old, "high", &one, "").await, (both.clone(), "Deferred".into()));
-    assert_eq!(who_stays(new, "patient", &one, "").await, (both.clone(), "Deferred".into()));
-    assert_eq!(who_stays(new, "low", &one, "").await, (both, "Deferred".into()), "equals stay");
-    // Nobody leaves for nothing: without the low one it would not fit either.
+    assert_eq!(resize_with_preemption(old, "high", &one, "").await, (both.clone(), "Deferred".into()));
+    assert_eq!(resize_with_preemption(new, "patient", &one, "").await, (both.clone(), "Deferred".into()));
+    assert_eq!(
+        resize_with_preemption(new, "low", &one, "").await,
+        (both, "Deferred".into()),
+        "equal priority is not preempted"
+    );
+    // No preemption if the resize would not fit even without the low-priority pod.
     let equal = [("b-high", "1200m", "high"), ("low", "300m", "low")];
-    assert_eq!(who_stays(new, "high", &equal, "").await.0.len(), 3);
+    assert_eq!(resize_with_preemption(new, "high", &equal, "").await.0.len(), 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_ended_for_a_resize() {
+async fn preemption_victims_are_chosen_like_the_scheduler() {
     let others = [("b-low", "500m", "low"), ("c-low", "500m", "low"), ("d-low", "500m", "low")];
     let stay = |names: [&str; 3]| names.map(str::to_owned).to_vec();
-    let (names, _) = who_stays(Version::V1_38, "high", &others, "").await;
-    assert_eq!(names, stay(["a-first", "b-low", "c-low"]), "as many as fit are put back");
+    let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, "").await;
+    assert_eq!(names, stay(["a-first", "b-low", "c-low"]), "as many as fit are reprieved");
     let budget = "
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: d}
 spec: {minAvailable: 1, selector: {matchLabels: {of: d-low}}}";
-    let (names, _) = who_stays(Version::V1_38, "high", &others, budget).await;
+    let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, budget).await;
     assert_eq!(names, stay(["a-first", "b-low", "d-low"]), "those with a budget first");
     let all = [("b-low", "1700m", "low")];
     let budget = budget.replace("d-low", "b-low");
-    let (names, _) = who_stays(Version::V1_38, "high", &all, &budget).await;
+    let (names, _) = resize_with_preemption(Version::V1_38, "high", &all, &budget).await;
     assert_eq!(names, ["a-first"], "a budget does not protect");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_policy_changes_a_resize_on_its_way_in() {
+async fn admission_can_mutate_a_resize() {
     let sandbox = with_web(1, SandboxConfig::default()).await;
     sandbox.behave("default", "web-", |b| b.cpu_floor = Some(50));
     let (pods, pod) = first_pod(&sandbox).await;
@@ -290,5 +298,5 @@ async fn a_policy_changes_a_resize_on_its_way_in() {
         assert_eq!(requests.expect("requests")["cpu"].0, "50m", "dry run: {dry_run}");
     }
     let done = |v: &View| status(v, &name)["containerStatuses"][0]["resources"]["requests"]["cpu"] == "50m";
-    sandbox.wait_until(MINUTE, done).await.expect("the kubelet does it");
+    sandbox.wait_until(MINUTE, done).await.expect("the resize is applied");
 }

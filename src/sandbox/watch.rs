@@ -1,4 +1,4 @@
-//! A watch as a stream of JSON lines. Reads the log under the lock, a piece at a time; keeps no queue of its own.
+//! Watch streams as JSON lines, read in batches from the storage log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::registry::Kind;
 use super::service::Shared;
 use super::storage::Change;
 
-/// A server ends watches after half an hour to an hour.
+/// A real server closes watches after 30 to 60 minutes.
 const LONGEST: Duration = Duration::from_mins(45);
 /// A server sends bookmarks about once a minute.
 const BOOKMARK: Duration = Duration::from_mins(1);
@@ -31,7 +31,7 @@ struct Watch {
     over: bool,
 }
 
-/// The lines of a watch, until its time is over or its version is too old.
+/// The events of a watch, until it times out or its resourceVersion expires.
 pub(super) fn lines(
     shared: Arc<Shared>,
     kind: &'static Kind,
@@ -43,8 +43,8 @@ pub(super) fn lines(
     let versions = shared.versions();
     let watch = Watch { shared, kind, form, from, versions, ends, bookmark: now + BOOKMARK, over: false };
     stream::unfold(watch, |mut watch| async move {
-        let piece = watch.next().await?;
-        Some((piece, watch))
+        let chunk = watch.next().await?;
+        Some((chunk, watch))
     })
 }
 
@@ -54,11 +54,11 @@ impl Watch {
             return None;
         }
         loop {
-            // Marks the newest version as seen before the log is read, so that no change falls between.
+            // Mark the version as seen before reading the log, so that no change is missed.
             self.versions.borrow_and_update();
-            let piece = self.read();
-            if !piece.is_empty() {
-                return Some(Bytes::from(piece));
+            let chunk = self.read();
+            if !chunk.is_empty() {
+                return Some(Bytes::from(chunk));
             }
             let wake = self.ends.min(self.bookmark);
             tokio::select! {
@@ -77,14 +77,14 @@ impl Watch {
         }
     }
 
-    /// Every line that is ready now.
+    /// Encodes all pending events.
     fn read(&mut self) -> Vec<u8> {
-        let mut piece = Vec::new();
+        let mut chunk = Vec::new();
         for object in std::mem::take(&mut self.from.first) {
-            self.line(&mut piece, "ADDED", &object);
+            self.line(&mut chunk, "ADDED", &object);
         }
         if std::mem::take(&mut self.from.initial_end) {
-            piece.extend(self.bookmark_line(true));
+            chunk.extend(self.bookmark_line(true));
         }
         let changes = self.shared.world(|world| {
             let changes = world.store.since(self.kind.id, self.from.version);
@@ -93,40 +93,40 @@ impl Watch {
         match changes {
             (Ok(changes), newest) => {
                 for change in &changes {
-                    self.change(&mut piece, change);
+                    self.change(&mut chunk, change);
                 }
                 self.from.version = newest;
             }
             (Err(failure), _) => {
                 self.over = true;
-                Self::error(&mut piece, &failure);
+                Self::error(&mut chunk, &failure);
             }
         }
-        piece
+        chunk
     }
 
-    fn change(&self, piece: &mut Vec<u8>, change: &Change) {
+    fn change(&self, chunk: &mut Vec<u8>, change: &Change) {
         let filter = &self.from.filter;
         let now = !change.deleted && filter.passes(&change.namespace, &change.object);
         let before = change.before.as_ref().is_some_and(|b| filter.passes(&change.namespace, b));
         match (before, now) {
-            (false, true) => self.line(piece, "ADDED", &change.object),
-            (true, true) => self.line(piece, "MODIFIED", &change.object),
-            (true, false) => self.line(piece, "DELETED", &change.object),
+            (false, true) => self.line(chunk, "ADDED", &change.object),
+            (true, true) => self.line(chunk, "MODIFIED", &change.object),
+            (true, false) => self.line(chunk, "DELETED", &change.object),
             (false, false) => {}
         }
     }
 
-    fn line(&self, piece: &mut Vec<u8>, kind: &str, object: &Value) {
-        piece.extend_from_slice(format!("{{\"type\":\"{kind}\",\"object\":").as_bytes());
+    fn line(&self, chunk: &mut Vec<u8>, kind: &str, object: &Value) {
+        chunk.extend_from_slice(format!("{{\"type\":\"{kind}\",\"object\":").as_bytes());
         let now = self.shared.world(|world| world.clock.wall().as_second());
-        self.form.write_one(self.kind, object, now, piece);
-        piece.extend_from_slice(b"}\n");
+        self.form.write_one(self.kind, object, now, chunk);
+        chunk.extend_from_slice(b"}\n");
     }
 
-    fn error(piece: &mut Vec<u8>, failure: &Failure) {
+    fn error(chunk: &mut Vec<u8>, failure: &Failure) {
         let line = json!({"type": "ERROR", "object": failure.body()});
-        piece.extend_from_slice(format!("{line}\n").as_bytes());
+        chunk.extend_from_slice(format!("{line}\n").as_bytes());
     }
 
     fn bookmark_line(&self, initial: bool) -> Vec<u8> {

@@ -1,5 +1,4 @@
-//! What a pod asks for and may use as a whole (`spec.resources`): what the server makes of it and what it refuses, as seen on
-//! 1.37. Pure.
+//! Defaulting and validation of pod-level resources (`spec.resources`), as observed on 1.37.
 
 use serde_json::Value;
 
@@ -13,8 +12,8 @@ pub(super) fn is_set(spec: &Value) -> bool {
     has("requests") || has("limits")
 }
 
-/// Fills in what the pod leaves out, from its containers: the requests together, or the limit where none has any; the limits
-/// together where every container has one, and at least the request.
+/// Defaults missing values from the containers. Requests default to the aggregate requests, or to the limit if no
+/// container has any. Limits default to the aggregate limits if every container has one, and are at least the request.
 pub(super) fn fill(spec: &mut Value) {
     if !is_set(spec) {
         return;
@@ -42,46 +41,46 @@ fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
     list("containers").chain(list("initContainers"))
 }
 
-/// What is wrong with the pod's own values beside those of its containers.
+/// Validates pod-level resources against the containers'.
 pub(super) fn check(spec: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     for resource in RESOURCES {
         let own = |section: &str| amount(&spec["resources"], section, resource);
         let sum = resources::together(spec, "requests").get(resource);
         if let Some(request) = own("requests").filter(|request| *request < sum) {
-            let sentence =
+            let detail =
                 format!("must be greater than or equal to aggregate container requests of {}", text(resource, sum));
             causes.push(Cause::invalid(
                 format!("spec.resources.requests[{resource}]"),
                 &text(resource, request),
-                &sentence,
+                &detail,
             ));
         }
         let Some(limit) = own("limits") else { continue };
         if let Some(request) = own("requests").filter(|request| *request > limit) {
-            let sentence = format!("must be less than or equal to {resource} limit of {}", text(resource, limit));
-            causes.push(Cause::invalid("spec.resources.requests", &text(resource, request), &sentence));
+            let detail = format!("must be less than or equal to {resource} limit of {}", text(resource, limit));
+            causes.push(Cause::invalid("spec.resources.requests", &text(resource, request), &detail));
         }
         for (index, container) in spec["containers"].as_array().into_iter().flatten().enumerate() {
             if let Some(value) = amount(&container["resources"], "limits", resource).filter(|value| *value > limit) {
                 let field = format!("spec.resources.containers[{index}][{resource}].limits");
-                let sentence = format!("must be less than or equal to pod limits of {}", text(resource, limit));
-                causes.push(Cause::invalid(field, &text(resource, value), &sentence));
+                let detail = format!("must be less than or equal to pod limits of {}", text(resource, limit));
+                causes.push(Cause::invalid(field, &text(resource, value), &detail));
             }
         }
     }
     causes
 }
 
-/// What a resize may not take away.
+/// Rejects a resize that removes pod-level resources.
 pub(super) fn removals(old: &Value, new: &Value) -> Vec<Cause> {
     let gone = |section: &&str| {
         let mut keys = old["resources"][*section].as_object().into_iter().flatten().map(|(key, _)| key);
         keys.any(|key| new["resources"][*section].get(key).is_none())
     };
     let forbidden = |section: &str| {
-        let sentence = format!("pod-level resource {section} cannot be removed");
-        Cause::forbidden(format!("spec.resources.{section}"), &sentence)
+        let detail = format!("pod-level resource {section} cannot be removed");
+        Cause::forbidden(format!("spec.resources.{section}"), &detail)
     };
     ["requests", "limits"].iter().filter(|section| gone(section)).map(|section| forbidden(section)).collect()
 }
@@ -93,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    /// Each answer is that of an API server 1.37.2.
+    /// The expected values come from a 1.37.2 API server.
     #[rstest]
     #[case(json!({"requests": {"cpu": "300m"}}), json!([{"limits": {"cpu": "200m"}}, {}]), json!({"requests": {"cpu": "300m"}}))]
     #[case(
@@ -108,7 +107,7 @@ mod tests {
         json!([{"requests": {"memory": "1Gi"}}, {"requests": {"cpu": "100m"}}]),
         json!({"limits": {"cpu": "1"}, "requests": {"cpu": "100m", "memory": "1Gi"}})
     )]
-    fn what_is_left_out_comes_from_the_containers(#[case] own: Value, #[case] containers: Value, #[case] want: Value) {
+    fn missing_values_default_from_the_containers(#[case] own: Value, #[case] containers: Value, #[case] want: Value) {
         let containers = containers.as_array().unwrap().iter().map(|resources| json!({"resources": resources}));
         let mut spec = json!({"resources": own, "containers": containers.collect::<Vec<_>>()});
         resources::normalise(&mut spec).unwrap();

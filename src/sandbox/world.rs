@@ -1,6 +1,5 @@
-//! The state of the cluster behind one lock: storage, the indexes over it, timers and the work that changes make
-//! necessary. Every write goes through [`World::put`] or [`World::remove`], so that no controller misses one.
-//! May not: know what a controller does with its work.
+//! The cluster state behind one lock: storage, indexes, timers and the work queue. Every write goes through
+//! [`World::put`] or [`World::remove`], so that no controller misses a change.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,36 +16,36 @@ use super::registry::{BUDGETS, DAEMON_SETS, Kind};
 use super::rules::Rules;
 use super::storage::{Key, Storage};
 
-/// Something a controller has to look at. Looking twice is looking once: work is a set in order of arrival.
+/// A work queue item. The queue is FIFO and deduplicated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Work {
     Deployment(Key),
     ReplicaSet(Key),
     StatefulSet(Key),
     Job(Key),
-    /// Of Argo Rollouts.
+    /// An Argo Rollout.
     Rollout(Key),
     DaemonSet(Key),
     Budget(Key),
-    /// A pod without a node.
+    /// An unscheduled pod.
     Schedule(Key),
-    /// A pod whose node's kubelet has news about it.
+    /// A bound pod for its kubelet to sync.
     Pod(Key),
-    /// A pod that somebody wants to leave: its namespace and UID.
+    /// A possible eviction target, by namespace and UID.
     Leaving(Key),
-    /// The dependents of an owner that is gone.
+    /// The dependents of a deleted owner.
     Collect(String),
     Namespace(String),
 }
 
-/// Pods of one controller, counted.
+/// Pod counts of one controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally {
     pub alive: usize,
     pub ready: usize,
 }
 
-/// Where an object lies.
+/// An object's storage location.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub id: &'static str,
@@ -63,9 +62,9 @@ pub(super) struct World {
     pub meters: super::meter::Meters,
     pub prometheus: super::prometheus::PrometheusConfig,
     pub tallies: BTreeMap<String, Tally>,
-    /// When the controllers of evictions saw a pod end, by its UID.
+    /// When the eviction controller saw each pod terminate, by UID.
     pub ended: BTreeMap<String, Instant>,
-    /// When they last asked for the deletion of a pod, by its UID.
+    /// The evictor's last attempt for each pod, by UID.
     pub tried: BTreeMap<String, Instant>,
     pub policies: super::policies::Policies,
     pub observer: Option<super::Observer>,
@@ -116,7 +115,7 @@ impl World {
         self.store.get(kind.id, &key.0, &key.1).cloned()
     }
 
-    /// Stores an object (its namespace and name are in its metadata) and queues what follows from the change.
+    /// Stores an object and queues the affected controllers.
     pub(super) fn put(&mut self, kind: &'static Kind, object: Value) -> Arc<Value> {
         let (namespace, name) = key_of(&object);
         let (after, before) = self.store.put(kind.id, &namespace, &name, object);
@@ -124,7 +123,7 @@ impl World {
         after
     }
 
-    /// Removes an object for good.
+    /// Removes an object from storage.
     pub(super) fn remove(&mut self, kind: &'static Kind, key: &Key) -> Option<Arc<Value>> {
         let last = self.store.remove(kind.id, &key.0, &key.1)?;
         self.changed(kind, Some(&last), None);
@@ -134,7 +133,7 @@ impl World {
         Some(last)
     }
 
-    /// Changes a stored object in place; nothing happens when it is gone or the change changes nothing.
+    /// Updates a stored object. Does nothing if it is missing or unchanged.
     pub(super) fn update(
         &mut self,
         kind: &'static Kind,
@@ -333,7 +332,7 @@ impl World {
         }
     }
 
-    /// Queues everything again that waits for a node.
+    /// Requeues all unscheduled pods.
     pub(super) fn queue_unscheduled(&mut self) {
         let waiting: Vec<Key> = self.kubelets.unscheduled.iter().cloned().collect();
         for key in waiting {
@@ -362,12 +361,12 @@ impl World {
     }
 }
 
-/// What of a pod can change what its controller or a budget does.
+/// The pod state that workload and disruption controllers depend on.
 fn counts(pod: &Value) -> (Health, &Value) {
     (health(pod), &pod["metadata"]["labels"])
 }
 
-/// Whether a pod is one to count on.
+/// Whether a pod is active (neither terminating nor terminated) and ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Health {
     pub alive: bool,
@@ -397,7 +396,7 @@ pub(super) fn key_of(object: &Value) -> Key {
     (text("namespace"), text("name"))
 }
 
-/// The kind of a storage id that owns pods or is owned.
+/// The resource with this storage ID.
 pub(super) fn kind_of(id: &str) -> Option<&'static Kind> {
     super::registry::KINDS.iter().copied().find(|k| k.id == id)
 }

@@ -1,5 +1,5 @@
-//! POST, PUT and PATCH: from the written object to the stored one. The order of the checks is the real server's:
-//! version, then what the strategy of the resource keeps, then validation (422), then admission (403).
+//! POST, PUT and PATCH handlers. Checks run in the real server's order: resourceVersion, update strategy, validation
+//! (422), then admission (403).
 
 use std::sync::Arc;
 
@@ -20,14 +20,14 @@ use super::scale;
 use super::storage::Key;
 use super::world::{World, is_deleting};
 
-pub(super) fn create(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
-    let dry_run = ask.dry_run("CreateOptions")?;
-    let object = create_object(world, ask, ask.object()?, dry_run)?;
+pub(super) fn create(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+    let dry_run = req.dry_run("CreateOptions")?;
+    let object = create_object(world, req, req.object()?, dry_run)?;
     Ok(Reply::Object { code: 201, object })
 }
 
-fn create_object(world: &mut World, ask: &Ask, mut object: Value, dry_run: bool) -> Result<Arc<Value>, Failure> {
-    let (kind, target) = (ask.target.kind, &ask.target);
+fn create_object(world: &mut World, req: &Ask, mut object: Value, dry_run: bool) -> Result<Arc<Value>, Failure> {
+    let (kind, target) = (req.target.kind, &req.target);
     object["kind"] = kind.kind.into();
     object["apiVersion"] = kind.api_version().into();
     let name = new_name(world, kind, &mut object)?;
@@ -62,7 +62,7 @@ fn create_object(world: &mut World, ask: &Ask, mut object: Value, dry_run: bool)
         defaults::pod(&mut object);
         admission::check_new_pod(world, &object)?;
     }
-    manage(world, ask, None, &mut object);
+    manage(world, req, None, &mut object);
     if world.get(kind, &(target.space().to_owned(), name.clone())).is_some() {
         return Err(Failure::already_exists(kind, &name));
     }
@@ -76,7 +76,7 @@ fn create_object(world: &mut World, ask: &Ask, mut object: Value, dry_run: bool)
     Ok(stored)
 }
 
-/// A namespace and what its controllers put into it.
+/// Creates a namespace and its default service account.
 pub(super) fn create_namespace(world: &mut World, name: &str) {
     let metadata = world.metadata("", name);
     world.put(
@@ -119,7 +119,7 @@ fn born(world: &mut World, kind: &Kind, object: &mut Value) {
     for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "resourceVersion", "managedFields"] {
         metadata.as_object_mut().map(|m| m.remove(field));
     }
-    if kind.counted {
+    if kind.has_generation {
         metadata["generation"] = 1.into();
     }
     match kind.plural {
@@ -130,11 +130,11 @@ fn born(world: &mut World, kind: &Kind, object: &mut Value) {
     }
 }
 
-pub(super) fn update(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
-    let dry_run = ask.dry_run("UpdateOptions")?;
-    let written = ask.object()?;
-    let kind = ask.target.kind;
-    let key = key(ask);
+pub(super) fn update(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+    let dry_run = req.dry_run("UpdateOptions")?;
+    let written = req.object()?;
+    let kind = req.target.kind;
+    let key = key(req);
     let old = world.get(kind, &key).ok_or_else(|| Failure::not_found(kind, &key.1))?;
     if written["metadata"]["name"].as_str().is_some_and(|n| n != key.1) {
         let why = "the name of the object does not match the name on the URL";
@@ -152,60 +152,60 @@ pub(super) fn update(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
         );
         return Err(Failure::conflict(kind, &key.1, &why));
     }
-    finish(world, ask, &old, written, dry_run)
+    finish(world, req, &old, written, dry_run)
 }
 
-pub(super) fn patch(world: &mut World, ask: &Ask) -> Result<Reply, Failure> {
-    let dry_run = ask.dry_run("PatchOptions")?;
-    let kind = ask.target.kind;
-    let key = key(ask);
-    let applying = ask.is_apply();
-    if applying && ask.param("fieldManager").is_none() {
+pub(super) fn patch(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+    let dry_run = req.dry_run("PatchOptions")?;
+    let kind = req.target.kind;
+    let key = key(req);
+    let applying = req.is_apply();
+    if applying && req.param("fieldManager").is_none() {
         let cause = Cause::required("fieldManager", "is required for apply patch");
         return Err(Failure::invalid("meta.k8s.io", "PatchOptions", "", &[cause]));
     }
     let Some(old) = world.get(kind, &key) else {
-        if applying && ask.target.sub.is_none() {
-            let written = super::request::parse("yaml", &ask.body)?;
+        if applying && req.target.sub.is_none() {
+            let written = super::request::parse("yaml", &req.body)?;
             if let Some(uid) = written["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty()) {
                 let why = "and no existing object was found";
                 let why = format!("uid mismatch: the provided object specified uid {uid}, {why}");
                 return Err(Failure::conflict(kind, &key.1, &why));
             }
-            let object = create_object(world, ask, written, dry_run)?;
+            let object = create_object(world, req, written, dry_run)?;
             return Ok(Reply::Object { code: 201, object });
         }
         return Err(Failure::not_found(kind, &key.1));
     };
-    let scaling = ask.target.sub.as_deref() == Some("scale");
+    let scaling = req.target.sub.as_deref() == Some("scale");
     let base = if scaling { scale::of(&old) } else { (*old).clone() };
     let patched = if applying {
         let mut merged = base;
-        let mut applied = super::request::parse("yaml", &ask.body)?;
+        let mut applied = super::request::parse("yaml", &req.body)?;
         applied["metadata"].as_object_mut().map(|m| m.remove("managedFields"));
         if lifecycle::owns(kind) {
             lifecycle::whole_seconds(&mut applied["status"]);
-            merged = managed::apply(&merged, &applied, &writer(world, ask), ask.flag("force"))?;
+            merged = managed::apply(&merged, &applied, &writer(world, req), req.flag("force"))?;
             applied = json!({"metadata": {"uid": applied["metadata"]["uid"],
                 "resourceVersion": applied["metadata"]["resourceVersion"]}});
         }
         patch::strategic(&mut merged, applied, "");
         merged
     } else {
-        patch::apply(ask.media_type(), &base, &ask.body)?
+        patch::apply(req.media_type(), &base, &req.body)?
     };
-    finish(world, ask, &old, patched, dry_run)
+    finish(world, req, &old, patched, dry_run)
 }
 
-fn key(ask: &Ask) -> Key {
-    (ask.target.space().to_owned(), ask.target.name().to_owned())
+fn key(req: &Ask) -> Key {
+    (req.target.space().to_owned(), req.target.name().to_owned())
 }
 
-/// Everything from the written object on, for PUT and PATCH alike.
-fn finish(world: &mut World, ask: &Ask, old: &Arc<Value>, mut written: Value, dry_run: bool) -> Result<Reply, Failure> {
-    let kind = ask.target.kind;
-    let name = ask.target.name();
-    let sub = ask.target.sub.as_deref();
+/// The update path shared by PUT and PATCH.
+fn finish(world: &mut World, req: &Ask, old: &Arc<Value>, mut written: Value, dry_run: bool) -> Result<Reply, Failure> {
+    let kind = req.target.kind;
+    let name = req.target.name();
+    let sub = req.target.sub.as_deref();
     let version = written["metadata"]["resourceVersion"].as_str().unwrap_or_default();
     if !version.is_empty() && old["metadata"]["resourceVersion"] != version {
         return Err(Failure::modified(kind, name));
@@ -222,9 +222,9 @@ fn finish(world: &mut World, ask: &Ask, old: &Arc<Value>, mut written: Value, dr
     if let Some(floor) = world.rules.of(old).cpu_floor.filter(|_| sub == Some("resize")) {
         admission::raise_cpu(&mut written, floor);
     }
-    let mut new = strategy(kind, sub, old, written, ask, world.minor())?;
+    let mut new = strategy(kind, sub, old, written, req, world.minor())?;
     lifecycle::check(kind, sub, Some(old), &new, world.clock.wall())?;
-    if lifecycle::owns(kind) && ask.is_apply() {
+    if lifecycle::owns(kind) && req.is_apply() {
         new["metadata"]["managedFields"] = owners;
     }
     if sub.is_none() && kind.group == "apps" {
@@ -234,21 +234,21 @@ fn finish(world: &mut World, ask: &Ask, old: &Arc<Value>, mut written: Value, dr
     if sub == Some("resize") && resized(old, &new) {
         admission::check_resize(world, old, &new)?;
     }
-    if kind.counted && sub != Some("status") && new["spec"] != old["spec"] {
+    if kind.has_generation && sub != Some("status") && new["spec"] != old["spec"] {
         let generation = old["metadata"]["generation"].as_i64().unwrap_or(0) + 1;
         new["metadata"]["generation"] = generation.into();
     }
     if new == **old {
         return Ok(answer(sub, old.clone()));
     }
-    manage(world, ask, Some(old), &mut new);
+    manage(world, req, Some(old), &mut new);
     if dry_run {
         return Ok(answer(sub, Arc::new(new)));
     }
     let finalizers = new["metadata"]["finalizers"].as_array().map_or(0, Vec::len);
     let stored = world.put(kind, new);
     if super::world::is_deleting(&stored) && finalizers == 0 && kind.plural != "pods" && kind.plural != "namespaces" {
-        world.remove(kind, &key(ask));
+        world.remove(kind, &key(req));
     }
     Ok(answer(sub, stored))
 }
@@ -262,13 +262,13 @@ fn answer(sub: Option<&str>, object: Arc<Value>) -> Reply {
     Reply::Object { code: 200, object }
 }
 
-/// What of a written object counts, by resource and subresource.
+/// The update strategy: which parts of a written object the resource or subresource accepts.
 fn strategy(
     kind: &Kind,
     sub: Option<&str>,
     old: &Value,
     mut written: Value,
-    ask: &Ask,
+    req: &Ask,
     minor: u32,
 ) -> Result<Value, Failure> {
     match sub {
@@ -285,18 +285,18 @@ fn strategy(
             if new["spec"]["replicas"].as_i64().is_none_or(|n| n < 0) {
                 let text = new["spec"]["replicas"].to_string();
                 let cause = Cause::invalid("spec.replicas", &text, "must be greater than or equal to 0");
-                return Err(Failure::invalid("autoscaling", "Scale", ask.target.name(), &[cause]));
+                return Err(Failure::invalid("autoscaling", "Scale", req.target.name(), &[cause]));
             }
             Ok(restore(kind, old, new))
         }
         Some("resize") => {
-            decode(kind, &mut written, ask)?;
+            decode(kind, &mut written, req)?;
             let new = resize::prepare(old, &written);
             resize::check(old, &new, minor)?;
             Ok(new)
         }
         _ => {
-            decode(kind, &mut written, ask)?;
+            decode(kind, &mut written, req)?;
             if kind.has_status() && kind.plural != "nodes" {
                 match old.get("status") {
                     Some(status) => written["status"] = status.clone(),
@@ -313,11 +313,11 @@ fn strategy(
     }
 }
 
-/// Canonical quantities and defaults of a written object; the complaint shows the patch, as the server's does.
-fn decode(kind: &Kind, written: &mut Value, ask: &Ask) -> Result<(), Failure> {
+/// Defaults and canonicalizes a written object. As on a real server, the error quotes the patch.
+fn decode(kind: &Kind, written: &mut Value, req: &Ask) -> Result<(), Failure> {
     defaults::apply(kind, written).map_err(|mut failure| {
-        if ask.method == http::Method::PATCH
-            && let Ok(patch) = serde_json::from_slice::<Value>(&ask.body)
+        if req.method == http::Method::PATCH
+            && let Ok(patch) = serde_json::from_slice::<Value>(&req.body)
         {
             let shown = go_map(&patch);
             let cause = failure.details["causes"][0]["message"].as_str().unwrap_or_default().to_owned();
@@ -343,7 +343,7 @@ fn go_map(value: &Value) -> String {
     }
 }
 
-/// Puts back what no client may change.
+/// Restores server-owned metadata.
 fn restore(kind: &Kind, old: &Value, mut new: Value) -> Value {
     new["kind"] = kind.kind.into();
     new["apiVersion"] = kind.api_version().into();
@@ -399,19 +399,19 @@ fn immutable(kind: &Kind, old: &Value, new: &Value) -> Result<(), Failure> {
     Ok(())
 }
 
-fn writer(world: &World, ask: &Ask) -> Writer {
-    let subresource = ask.target.sub.clone().filter(|sub| sub != "scale");
-    let operation = if ask.is_apply() { "Apply" } else { "Update" };
-    let api_version = ask.target.kind.api_version();
-    Writer { manager: ask.manager(), operation, subresource, api_version, time: world.clock.stamp() }
+fn writer(world: &World, req: &Ask) -> Writer {
+    let subresource = req.target.sub.clone().filter(|sub| sub != "scale");
+    let operation = if req.is_apply() { "Apply" } else { "Update" };
+    let api_version = req.target.kind.api_version();
+    Writer { manager: req.manager(), operation, subresource, api_version, time: world.clock.stamp() }
 }
 
-/// Notes the last writer; what it owns only where its fellow writers rely on it.
-fn manage(world: &World, ask: &Ask, old: Option<&Value>, object: &mut Value) {
-    let writer = writer(world, ask);
-    if lifecycle::owns(ask.target.kind) {
-        // What an apply to an object that was there leaves to whom was found when it was merged.
-        if old.is_none() || !ask.is_apply() {
+/// Updates `managedFields`. Field ownership is only tracked for the lifecycle API.
+fn manage(world: &World, req: &Ask, old: Option<&Value>, object: &mut Value) {
+    let writer = writer(world, req);
+    if lifecycle::owns(req.target.kind) {
+        // An apply to an existing object already recorded ownership during the merge.
+        if old.is_none() || !req.is_apply() {
             managed::note(old, object, &writer);
         }
         return;

@@ -1,5 +1,5 @@
-//! The controller of Argo Rollouts, as far as in-place resize meets it: a ReplicaSet for each template, also while paused, and
-//! a canary of one pod that stays until its Rollout has no steps. As version 1.10.2 was seen to do.
+//! A minimal Argo Rollouts controller, modeled on version 1.10.2. It creates a ReplicaSet per template, even while
+//! paused, and holds a one-pod canary for as long as the Rollout has steps.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     let template = &rollout["spec"]["template"];
     let hash = templates::hash(template, 0);
     let full = with_defaults(json!({"spec": {"template": template}}))["spec"]["template"].take();
-    // It prefers the one that is named after the template.
+    // Argo prefers the ReplicaSet with the matching template hash.
     let by_hash = sets.iter().find(|set| hash_of(set) == hash.as_str());
     let same = by_hash.or_else(|| sets.iter().find(|set| templates::is_same(&set["spec"]["template"], &full)));
     let desired = number(&rollout["spec"]["replicas"], 1);
@@ -62,9 +62,9 @@ fn create_set(world: &mut World, rollout: &Value, hash: &str, replicas: usize) {
     world.put(&REPLICA_SETS, with_defaults(set));
 }
 
-/// A custom resource has no defaults; the server gives them to the ReplicaSets that are made of it.
+/// A custom resource is not defaulted, but the ReplicaSets created from it are.
 fn with_defaults(mut set: Value) -> Value {
-    // An amount that nobody can read is refused when the pods are made.
+    // An invalid quantity is rejected later, at pod creation.
     let _ = defaults::apply(&REPLICA_SETS, &mut set);
     set
 }
@@ -84,7 +84,7 @@ fn status(world: &mut World, key: &Key, rollout: &Value, sets: &[Arc<Value>], ne
         sets.iter().map(|set| tally(set)).fold((0, 0), |sum, one| (sum.0 + one.alive, sum.1 + one.ready));
     let is_whole = hash_of(new) == hash_of(stable) && rollout["spec"]["paused"] != true;
     let status = json!({
-        // Text, not a number.
+        // Argo stores this as a string.
         "observedGeneration": rollout["metadata"]["generation"].to_string(),
         "currentPodHash": hash_of(new), "stableRS": hash_of(stable),
         "replicas": alive, "readyReplicas": ready, "updatedReplicas": tally(new).alive,

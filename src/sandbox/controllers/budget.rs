@@ -1,4 +1,4 @@
-//! `PodDisruptionBudgets`: how many pods may be disrupted now.
+//! The disruption controller, which computes `PodDisruptionBudget` status.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use crate::sandbox::selectors::LabelSelector;
 use crate::sandbox::storage::Key;
 use crate::sandbox::world::{World, controller, health, is_deleting, kind_of};
 
-/// Whether a budget covers a pod.
+/// Whether a PDB selects a pod.
 pub(in crate::sandbox) fn selects(budget: &Value, pod: &Value) -> bool {
     budget["spec"].get("selector").is_some_and(|s| LabelSelector::of_object(s).matches(pod))
 }
 
-/// Computes the status of a budget.
+/// Reconciles a PDB's status.
 pub(in crate::sandbox) fn sync(world: &mut World, key: &Key) {
     let Some(budget) = world.get(&BUDGETS, key).filter(|b| !is_deleting(b)) else { return };
     let selector = LabelSelector::of_object(&budget["spec"]["selector"]);
@@ -45,8 +45,8 @@ pub(in crate::sandbox) fn sync(world: &mut World, key: &Key) {
     if let Some(id) = unscaled.filter(|_| is_share) {
         return fail(world, key, &budget, &format!("{id} does not implement the scale subresource"));
     }
-    let (expected, desired) = if let Some(gap) = spec.get("maxUnavailable") {
-        (scaled, scaled.saturating_sub(share(gap, scaled, true).unwrap_or(0)))
+    let (expected, desired) = if let Some(max_unavailable) = spec.get("maxUnavailable") {
+        (scaled, scaled.saturating_sub(share(max_unavailable, scaled, true).unwrap_or(0)))
     } else {
         let whole = spec["minAvailable"].is_string();
         let expected = if whole { scaled } else { covered };
@@ -60,7 +60,7 @@ pub(in crate::sandbox) fn sync(world: &mut World, key: &Key) {
     write_status(world, &BUDGETS, key, status);
 }
 
-/// Nobody can tell how many pods there should be: the numbers stay as they are, and no pod may go.
+/// Reports `SyncFailed` when the expected pod count is unknown: keeps the counts and allows no disruptions.
 fn fail(world: &mut World, key: &Key, budget: &Value, message: &str) {
     let condition = condition(world, budget, "False", "SyncFailed", message);
     let mut status = budget["status"].clone();

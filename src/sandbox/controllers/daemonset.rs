@@ -1,4 +1,4 @@
-//! `DaemonSets`: one pod on each node that takes it, replaced one at a time.
+//! The DaemonSet controller: one pod per eligible node, updated one at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     for node in &nodes {
         if !pods.contains_key(node) && !ending {
             let name = free_pod_name(world, &set);
-            // A refusal leaves the node without its pod; the next change of the set tries again.
+            // A rejected pod is retried on the next sync.
             let _ = create_pod(world, &DAEMON_SETS, &set, &name, |pod| {
                 pod["metadata"]["labels"][REVISION_HASH] = hash.clone();
                 pod["spec"]["affinity"] = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution":

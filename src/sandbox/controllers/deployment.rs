@@ -1,4 +1,4 @@
-//! Deployments: one ReplicaSet for each template, pods moved from old to new within surge and unavailability.
+//! The Deployment controller: one ReplicaSet per template, rolled within `maxSurge` and `maxUnavailable`.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     status(world, key, new.as_deref());
 }
 
-/// Its ReplicaSets, the oldest first.
+/// The Deployment's ReplicaSets, oldest first.
 fn replica_sets(world: &World, deployment: &Value) -> Vec<Arc<Value>> {
     let uid = deployment["metadata"]["uid"].as_str().unwrap_or_default();
     let keys = world.dependents(uid, REPLICA_SETS.id);
@@ -58,7 +58,7 @@ fn create_set(world: &mut World, deployment: &Value, old: &[Arc<Value>]) {
     let hash = templates::hash(&spec["template"], collisions);
     let name = format!("{}-{hash}", name_of(deployment));
     let namespace = deployment["metadata"]["namespace"].as_str().unwrap_or_default();
-    // One whose template was changed since, or one of a deleted Deployment. The change of the status brings the next try.
+    // Hash collision with an edited or orphaned ReplicaSet. The status update triggers a retry.
     if world.get(&REPLICA_SETS, &(namespace.to_owned(), name.clone())).is_some() {
         world.update(&DEPLOYMENTS, &key_of(deployment), |d| d["status"]["collisionCount"] = (collisions + 1).into());
         return;
@@ -100,8 +100,8 @@ fn counted(world: &World, set: &Value) -> crate::sandbox::world::Tally {
     world.tally(set["metadata"]["uid"].as_str().unwrap_or_default())
 }
 
-/// Paused, a Deployment still has as many pods as it wants, of the templates that it has. (A real one scales several
-/// ReplicaSets in proportion; here they stay as they are.)
+/// Scales a paused Deployment's only active ReplicaSet. The real controller also scales several proportionally; this
+/// one leaves them unchanged.
 fn scale_paused(world: &mut World, deployment: &Value, new: Option<&Arc<Value>>, old: &[Arc<Value>]) {
     let active: Vec<&Arc<Value>> = old.iter().chain(new).filter(|set| wanted(set) > 0).collect();
     let only = match active.as_slice() {
@@ -132,9 +132,9 @@ fn roll(world: &mut World, deployment: &Value, new: &Value, old: &[Arc<Value>]) 
     }
     let strategy = &deployment["spec"]["strategy"]["rollingUpdate"];
     let surge = share(&strategy["maxSurge"], desired, true).unwrap_or_else(|| desired.div_ceil(4));
-    let mut gap = share(&strategy["maxUnavailable"], desired, false).unwrap_or(desired / 4);
-    if surge == 0 && gap == 0 {
-        gap = 1;
+    let mut max_unavailable = share(&strategy["maxUnavailable"], desired, false).unwrap_or(desired / 4);
+    if surge == 0 && max_unavailable == 0 {
+        max_unavailable = 1;
     }
     let total = wanted(new) + live.iter().map(|s| wanted(s)).sum::<usize>();
     let new_size = if wanted(new) > desired {
@@ -143,13 +143,13 @@ fn roll(world: &mut World, deployment: &Value, new: &Value, old: &[Arc<Value>]) 
         desired.min(wanted(new) + (desired + surge).saturating_sub(total))
     };
     scale(world, new, new_size);
-    let must_stay = desired.saturating_sub(gap);
+    let min_available = desired.saturating_sub(max_unavailable);
     let new_ready = counted(world, new).ready;
     let new_unready = new_size.saturating_sub(new_ready);
     let total = new_size + live.iter().map(|s| wanted(s)).sum::<usize>();
-    let mut spare = total.saturating_sub(must_stay + new_unready);
+    let mut spare = total.saturating_sub(min_available + new_unready);
     let ready = new_ready + live.iter().map(|s| counted(world, s).ready.min(wanted(s))).sum::<usize>();
-    let mut healthy_spare = ready.saturating_sub(must_stay);
+    let mut healthy_spare = ready.saturating_sub(min_available);
     for set in live {
         let healthy = counted(world, set).ready.min(wanted(set));
         let unhealthy = (wanted(set) - healthy).min(spare);

@@ -1,5 +1,5 @@
-//! The evictionrequest-controller, as Kubernetes 1.38 has it: makes an Eviction for each pod that shall leave, gives its
-//! responders their turns, and tells the requesters. It writes like a client, so that the server's rules hold for it too.
+//! The Kubernetes 1.38 evictionrequest-controller: creates Evictions, activates their responders and updates request
+//! status. It writes through the API handlers, so its writes are validated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,21 +21,21 @@ use crate::sandbox::world::{Work, World, condition, is_deleting};
 use crate::sandbox::writes;
 
 const MANAGER: &str = "evictionrequest-controller";
-/// A responder that is silent for so long loses its turn.
+/// A responder that sends no heartbeat for this long is interrupted.
 const SILENCE: Duration = Duration::from_mins(20);
-/// How long the last responder may take to report after the pod has ended.
+/// Timeout for the active responder's final report after the pod has terminated.
 const LAST_REPORT: Duration = Duration::from_secs(5);
-/// How long a request waits for its pod to appear.
+/// How long a request waits for its pod to exist.
 const APPEARANCE: Duration = Duration::from_secs(3);
 
-/// Everything about one pod that shall leave.
+/// The requests and Evictions of one target pod.
 pub(super) struct Scene {
     /// Namespace and UID of the pod.
     pub key: Key,
     pub name: String,
     pub requests: Vec<Arc<Value>>,
     pub evictions: Vec<Arc<Value>>,
-    /// `None` when it is gone, or another one has its name.
+    /// `None` if the pod is gone or was replaced by another with its name.
     pub pod: Option<Arc<Value>>,
 }
 
@@ -69,7 +69,7 @@ fn is_final(eviction: &Value) -> bool {
     is_true(eviction, "Failed") || is_true(eviction, "TargetEvicted")
 }
 
-/// Takes one step; what it writes brings it here again.
+/// Runs one step. Its writes queue the next one.
 pub(super) fn sync(world: &mut World, key: &Key) {
     let Some(scene) = Scene::of(world, key) else { return };
     for eviction in &scene.evictions {
@@ -92,7 +92,7 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     }
 }
 
-/// `pod-N-NAME`, with the first number that no Eviction has had.
+/// `pod-N-NAME` with the next unused number.
 fn free_name(world: &World, scene: &Scene) -> String {
     let number = |name: &str| {
         let rest = name.strip_prefix("pod-")?.strip_suffix(&format!("-{}", scene.name))?;
@@ -102,7 +102,7 @@ fn free_name(world: &World, scene: &Scene) -> String {
     format!("pod-{}-{}", taken.unwrap_or(0) + 1, scene.name)
 }
 
-/// Labels and owners of an Eviction; makes it when it is not there.
+/// Applies an Eviction's labels and owners, creating it if needed.
 fn frame(world: &mut World, scene: &Scene, name: &str, old: Option<&Value>) {
     let mut labels: BTreeMap<String, &str> = BTreeMap::new();
     let mut responders = vec![EVICTOR.0.to_owned()];
@@ -133,7 +133,7 @@ fn time(value: &Value) -> Option<Timestamp> {
     value.as_str()?.parse().ok()
 }
 
-/// Both conditions, with the time of their last change.
+/// Both conditions, keeping `lastTransitionTime` where the status is unchanged.
 fn conditions(world: &World, old: &Value, words: [(&str, &str, &str); 2]) -> Value {
     let one = |kind: &str, (status, reason, message): (&str, &str, &str)| {
         let since = condition(old, kind).filter(|c| c["status"] == status).map(|c| c["lastTransitionTime"].clone());
@@ -145,7 +145,7 @@ fn conditions(world: &World, old: &Value, words: [(&str, &str, &str); 2]) -> Val
 
 const AWAITING: (&str, &str, &str) = ("False", "AwaitingEviction", "");
 
-/// The next status of an Eviction.
+/// Computes and writes an Eviction's next status.
 fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
     let mut targets = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
     if targets.is_empty()
@@ -164,7 +164,7 @@ fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
     let active = targets.iter().position(|target| target["state"] == "Active");
     let mine = active.map(|at| report(&targets[at]["name"])).unwrap_or_default();
     let is_done = !mine["completionTime"].is_null();
-    let sign = time(&mine["heartbeatTime"]).or_else(|| time(&mine["startTime"]));
+    let heartbeat = time(&mine["heartbeatTime"]).or_else(|| time(&mine["startTime"]));
     let now = world.clock.wall();
     let mut next = None;
     let words = if scene.has_ended() {
@@ -186,12 +186,13 @@ fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
         let why = "No active requesters with eviction intent.";
         [("True", "CanceledDueToNoRequesters", why), ("False", "EvictionFailed", "")]
     } else if let Some(at) = active {
-        if is_done || sign.is_some_and(|sign| now >= sign + SILENCE) {
+        if is_done || heartbeat.is_some_and(|heartbeat| now >= heartbeat + SILENCE) {
             targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
             next = Some(at + 1);
         } else {
-            let left = sign
-                .map_or(SILENCE, |sign| Duration::try_from((sign + SILENCE).duration_since(now)).unwrap_or_default());
+            let left = heartbeat.map_or(SILENCE, |heartbeat| {
+                Duration::try_from((heartbeat + SILENCE).duration_since(now)).unwrap_or_default()
+            });
             world.after(left, Timer::Queue(Work::Leaving(scene.key.clone())));
         }
         [AWAITING, AWAITING]
@@ -209,7 +210,7 @@ fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
     write(world, scene, eviction, &targets, &started, words);
 }
 
-/// Whether the last responder still has time to report.
+/// Whether the active responder still has time for its final report.
 fn waits_for_the_last(world: &mut World, scene: &Scene) -> bool {
     let ended = *world.ended.entry(scene.key.1.clone()).or_insert_with(Clock::instant);
     let left = LAST_REPORT.saturating_sub(ended.elapsed());
@@ -228,15 +229,15 @@ fn write(
     words: [(&str, &str, &str); 2],
 ) {
     let mut requesters: Vec<Value> = Vec::new();
-    let mut wishes: Vec<(bool, Value)> = Vec::new();
+    let mut intents: Vec<(bool, Value)> = Vec::new();
     for request in &scene.requests {
         let wants = request["spec"]["intent"] == "Eviction" && !is_deleting(request);
-        wishes.push((wants, request["spec"]["requester"].clone()));
+        intents.push((wants, request["spec"]["requester"].clone()));
     }
-    wishes.sort_by_key(|(wants, _)| !wants);
+    intents.sort_by_key(|(wants, _)| !wants);
     let remembered = eviction["status"]["requesters"].as_array().into_iter().flatten();
-    wishes.extend(remembered.map(|requester| (false, requester["name"].clone())));
-    for (wants, name) in wishes {
+    intents.extend(remembered.map(|requester| (false, requester["name"].clone())));
+    for (wants, name) in intents {
         if requesters.iter().all(|requester| requester["name"] != name) {
             requesters.push(json!({"name": name, "intent": if wants { "Eviction" } else { "Withdrawn" }}));
         }
@@ -259,7 +260,7 @@ fn write(
     apply(world, MANAGER, &EVICTIONS, Some("status"), (&scene.key.0, name), body);
 }
 
-/// Tells each requester how the eviction stands.
+/// Copies the Eviction's conditions to each request.
 fn answer(world: &mut World, scene: &Scene) {
     let succeeded = scene.evictions.iter().find(|eviction| is_true(eviction, "TargetEvicted"));
     let relevant = succeeded.or_else(|| scene.evictions.iter().find(|e| !is_final(e))).or(scene.evictions.last());
@@ -286,7 +287,7 @@ fn answer(world: &mut World, scene: &Scene) {
     }
 }
 
-/// Why a request is about no pod; a pod that is not there yet gets a moment.
+/// The reason a request has no target pod, once the wait for the pod has expired.
 fn invalid(world: &mut World, scene: &Scene, request: &Value) -> Option<String> {
     if scene.pod.is_some() {
         return None;
@@ -304,7 +305,7 @@ fn invalid(world: &mut World, scene: &Scene, request: &Value) -> Option<String> 
     None
 }
 
-/// A server-side apply, by force, as a client would send it. A refusal changes nothing; the next step tries again.
+/// A forced server-side apply. Errors are ignored; the next sync retries.
 pub(super) fn apply(
     world: &mut World,
     manager: &str,
@@ -322,7 +323,7 @@ pub(super) fn apply(
         name: Some(name.to_owned()),
         sub: sub.map(str::to_owned),
     };
-    let ask = Ask {
+    let req = Ask {
         method: http::Method::PATCH,
         target,
         query: BTreeMap::from(
@@ -333,5 +334,5 @@ pub(super) fn apply(
         agent: manager.to_owned(),
         body: Bytes::from(body.to_string()),
     };
-    let _ = writes::patch(world, &ask);
+    let _ = writes::patch(world, &req);
 }

@@ -1,5 +1,5 @@
-//! The imperative evictor of Kubernetes 1.38: when its turn comes it asks for the pod's deletion through the eviction
-//! subresource, again and again where a budget refuses, and says so in its report.
+//! The Kubernetes 1.38 imperative evictor: calls the eviction subresource, retries while a PDB blocks it, and reports
+//! its status.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const FIRST_REST: Duration = Duration::from_secs(5);
 const LONGEST_REST: Duration = Duration::from_mins(10);
 const HEARTBEAT: Duration = Duration::from_mins(3);
 
-/// Does what its turn asks for, if it has it.
+/// Runs one step if the evictor is the active responder.
 pub(super) fn sync(world: &mut World, scene: &Scene, eviction: &Value) {
     let name = eviction["metadata"]["name"].as_str().unwrap_or_default();
     let Some(eviction) = world.get(&EVICTIONS, &(scene.key.0.clone(), name.to_owned())) else { return };
@@ -50,8 +50,8 @@ pub(super) fn sync(world: &mut World, scene: &Scene, eviction: &Value) {
             None => before.clone(),
         },
     };
-    let sign = mine["heartbeatTime"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
-    let is_silent = sign.is_none_or(|sign| world.clock.wall() >= sign + HEARTBEAT);
+    let heartbeat = mine["heartbeatTime"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
+    let is_silent = heartbeat.is_none_or(|heartbeat| world.clock.wall() >= heartbeat + HEARTBEAT);
     if message == before && !is_silent {
         return;
     }
@@ -62,7 +62,7 @@ pub(super) fn sync(world: &mut World, scene: &Scene, eviction: &Value) {
     apply(world, MANAGER, &EVICTIONS, Some("status"), (&scene.key.0, name), body);
 }
 
-/// Asks for the deletion if it is time to, and says what came of it.
+/// Attempts the eviction once the backoff has expired, and returns the status message.
 fn attempt(world: &mut World, scene: &Scene, before: &str) -> Option<String> {
     let count = before.split_once("(attempts=").and_then(|(_, rest)| rest.split(')').next()?.parse::<u32>().ok());
     let tries = count.unwrap_or(0);
@@ -81,7 +81,7 @@ fn attempt(world: &mut World, scene: &Scene, before: &str) -> Option<String> {
         name: Some(name.clone()),
         sub: Some("eviction".to_owned()),
     };
-    let ask = Ask {
+    let req = Ask {
         method: http::Method::POST,
         target,
         query: std::collections::BTreeMap::new(),
@@ -91,7 +91,7 @@ fn attempt(world: &mut World, scene: &Scene, before: &str) -> Option<String> {
         body: Bytes::from(body.to_string()),
     };
     world.tried.insert(scene.key.1.clone(), Clock::instant());
-    Some(match eviction::evict(world, &ask) {
+    Some(match eviction::evict(world, &req) {
         Ok(_) => format!(
             "{name:?} pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
         ),

@@ -1,4 +1,4 @@
-//! What goes when its owner or its namespace goes.
+//! The garbage collector and the namespace controller.
 
 use crate::sandbox::registry::{KINDS, NAMESPACES};
 use crate::sandbox::storage::Key;

@@ -1,4 +1,4 @@
-//! Jobs: pods that do their work once. One that was sent away counts as failed, and with one failure too many it is over.
+//! The Job controller. A deleted pod counts as a failure against `backoffLimit`.
 
 use serde_json::{Value, json};
 
@@ -29,7 +29,7 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     } else {
         for _ in alive..number(&job["spec"]["parallelism"], 1) {
             let name = free_pod_name(world, &job);
-            // What admission refuses is tried again at the next change.
+            // A rejected pod is retried on the next sync.
             let _ = create_pod(world, &JOBS, &job, &name, |_| {});
         }
         status["active"] = world.tally(&uid).alive.into();
@@ -40,7 +40,7 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     write_status(world, &JOBS, key, status);
 }
 
-/// A server does this when it stores a new Job.
+/// Generates the selector and labels, as the API server does for a new Job.
 fn select(job: &mut Value, uid: &str) {
     job["spec"]["selector"] = json!({"matchLabels": {OWNER: uid}});
     let name = name_of(job).to_owned();

@@ -1,5 +1,4 @@
-//! The controllers that a control plane runs. Each takes one piece of work, looks at what is stored and writes what is
-//! missing; none keeps state of its own. May not: answer requests.
+//! The control plane's controllers. Each reconciles one work item from storage and keeps no state of its own.
 
 mod argo;
 pub(super) mod budget;
@@ -20,7 +19,7 @@ use super::scheduler;
 use super::storage::Key;
 use super::world::{Work, World};
 
-/// Does one piece of work.
+/// Reconciles one work item.
 pub(super) fn run(world: &mut World, work: Work) {
     match work {
         Work::Deployment(key) => deployment::sync(world, &key),
@@ -41,19 +40,19 @@ pub(super) fn run(world: &mut World, work: Work) {
 use self::pods::{create_pod, delete_pod, dependent_pods};
 
 mod pods {
-    //! Pods as their controllers make and end them.
+    //! Pod creation and deletion for controllers.
 
     use super::{Key, Kind, PODS, Value, World, json};
     use crate::sandbox::answer::Failure;
     use crate::sandbox::{admission, defaults};
 
-    /// An owner reference of a controller.
+    /// A controller owner reference.
     pub(in crate::sandbox) fn owner_reference(kind: &Kind, owner: &Value) -> Value {
         json!({"apiVersion": kind.api_version(), "kind": kind.kind, "name": owner["metadata"]["name"],
             "uid": owner["metadata"]["uid"], "controller": true, "blockOwnerDeletion": true})
     }
 
-    /// Creates a pod from a controller's template; `adjust` gets the finished pod before admission.
+    /// Creates a pod from a controller's template. `adjust` can modify it before admission.
     pub(in crate::sandbox) fn create_pod(
         world: &mut World,
         kind: &'static Kind,
@@ -83,12 +82,12 @@ mod pods {
         Ok(())
     }
 
-    /// Ends a pod gracefully, as its controller does.
+    /// Deletes a pod gracefully.
     pub(in crate::sandbox) fn delete_pod(world: &mut World, key: &Key) {
         crate::sandbox::deletes::pod_gracefully(world, key, None);
     }
 
-    /// The pods of a controller that are not ending.
+    /// A controller's pods that are neither terminating nor terminated.
     pub(in crate::sandbox) fn dependent_pods(world: &World, owner: &Value) -> Vec<std::sync::Arc<Value>> {
         let uid = owner["metadata"]["uid"].as_str().unwrap_or_default();
         let keys = world.dependents(uid, PODS.id);
@@ -101,7 +100,7 @@ fn number(value: &Value, otherwise: usize) -> usize {
     value.as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or(otherwise)
 }
 
-/// A number, or a percentage of a whole.
+/// Resolves an integer or a percentage of `whole`.
 fn share(value: &Value, whole: usize, round_up: bool) -> Option<usize> {
     if let Some(n) = value.as_u64() {
         return usize::try_from(n).ok();
@@ -110,7 +109,7 @@ fn share(value: &Value, whole: usize, round_up: bool) -> Option<usize> {
     Some(if round_up { (whole * percent).div_ceil(100) } else { whole * percent / 100 })
 }
 
-/// A condition of a workload, with the time of its last change kept.
+/// A workload condition, keeping `lastTransitionTime` if the status is unchanged.
 fn workload_condition(old: &Value, now: &str, kind: &str, status: &str, reason: &str, message: &str) -> Value {
     let before = super::world::condition(old, kind).filter(|c| c["status"] == status);
     let since = before.map_or_else(|| Value::from(now), |c| c["lastTransitionTime"].clone());
@@ -123,7 +122,7 @@ fn write_status(world: &mut World, kind: &'static Kind, key: &Key, status: Value
     world.update(kind, key, |object| object["status"] = status);
 }
 
-/// A free name for a pod of an owner. Five letters collide now and then among ten thousand.
+/// An unused generated pod name. Five-character suffixes do collide among 10,000 pods.
 fn free_pod_name(world: &mut World, owner: &Value) -> String {
     let namespace = owner["metadata"]["namespace"].as_str().unwrap_or_default();
     loop {
@@ -134,7 +133,6 @@ fn free_pod_name(world: &mut World, owner: &Value) -> String {
     }
 }
 
-/// The name of an object.
 fn name_of(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }

@@ -1,5 +1,4 @@
-//! ReplicaSets: as many pods as asked for. Counts come from tallies, so that a change of one pod costs the same
-//! whether the set has ten pods or ten thousand.
+//! The ReplicaSet controller. It uses incremental pod counts, so a pod change costs the same at any replica count.
 
 use serde_json::json;
 
@@ -9,7 +8,7 @@ use crate::sandbox::registry::REPLICA_SETS;
 use crate::sandbox::storage::Key;
 use crate::sandbox::world::{Work, World, health, is_deleting, key_of};
 
-/// Pods made in one go before other work gets a turn.
+/// Maximum pods created per sync.
 const BURST: usize = 500;
 
 pub(super) fn sync(world: &mut World, key: &Key) {
@@ -54,7 +53,7 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     }
 }
 
-/// Ends the surplus: pods without a node first, then not ready ones, then the newest.
+/// Deletes surplus pods: unscheduled first, then unready, then newest.
 fn shrink(world: &mut World, set: &serde_json::Value, surplus: usize) {
     let mut pods = dependent_pods(world, set);
     pods.sort_by_cached_key(|pod| {

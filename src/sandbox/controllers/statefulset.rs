@@ -1,4 +1,4 @@
-//! `StatefulSets`: pods with ordinals, created in order, replaced from the highest ordinal down.
+//! The StatefulSet controller: creates pods in ordinal order and updates them in reverse.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     status(world, key, &set, wanted, &revisions);
 }
 
-/// The template that the pods had until now, and the one that they shall have.
+/// The current and update `ControllerRevision`s.
 struct Revisions {
     current: Arc<Value>,
     update: Arc<Value>,
@@ -49,7 +49,7 @@ fn pod_key(set: &Value, ordinal: usize) -> Key {
     (namespace, format!("{}-{ordinal}", name_of(set)))
 }
 
-/// Creates what is missing. True when every ordinal exists and is ready.
+/// Creates missing pods. Returns whether every ordinal exists and is ready.
 fn fill(world: &mut World, set: &Value, wanted: usize, revisions: &Revisions) -> bool {
     let parallel = set["spec"]["podManagementPolicy"] == "Parallel";
     let mut settled = true;
@@ -61,7 +61,7 @@ fn fill(world: &mut World, set: &Value, wanted: usize, revisions: &Revisions) ->
             None => {
                 let name = key.1.clone();
                 let revision = if ordinal < partition(set) { &revisions.current } else { &revisions.update };
-                // A refusal leaves the ordinal missing; the next change of the set tries again.
+                // A rejected pod is retried on the next sync.
                 let _ = create_pod(world, &STATEFUL_SETS, &templates::at_revision(set, revision), &name, |pod| {
                     let labels = &mut pod["metadata"]["labels"];
                     labels[REVISION_HASH] = name_of(revision).into();
@@ -79,7 +79,7 @@ fn fill(world: &mut World, set: &Value, wanted: usize, revisions: &Revisions) ->
     settled
 }
 
-/// Ends ordinals that are too high, the highest first and one at a time. True when there are none.
+/// Deletes the highest surplus ordinal. Returns whether there were none.
 fn shrink(world: &mut World, set: &Value, wanted: usize) -> bool {
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
     let surplus = world.dependents(uid, PODS.id).into_iter().filter_map(|key| {

@@ -1,5 +1,4 @@
-//! How controllers tell pod templates apart: by what they say for Deployments, by their revisions for everything else.
-//! May not: know pods.
+//! Pod template identity: semantic equality for Deployments, `ControllerRevision`s for other workloads.
 
 use std::sync::Arc;
 
@@ -14,18 +13,18 @@ use crate::sandbox::world::World;
 
 /// The label that a Deployment adds to the templates of its ReplicaSets.
 pub(super) const TEMPLATE_HASH: &str = "pod-template-hash";
-/// The same of a Rollout of Argo Rollouts.
+/// The equivalent label of an Argo Rollout.
 pub(super) const ROLLOUT_HASH: &str = "rollouts-pod-template-hash";
-/// The label of pods that names the revision of their template, for everything but Deployments.
+/// The pod label that identifies a StatefulSet or DaemonSet revision.
 pub(super) const REVISION_HASH: &str = "controller-revision-hash";
 
-/// Whether two templates say the same: quantities by value, without the label that a Deployment adds.
+/// Semantic template equality: compares quantities by value and ignores the hash labels.
 pub(super) fn is_same(a: &Value, b: &Value) -> bool {
     is_same_in("", a, b)
 }
 
 fn is_same_in(field: &str, a: &Value, b: &Value) -> bool {
-    // Nearly always nothing but the label differs.
+    // Fast path: usually only the hash label differs.
     if a == b {
         return true;
     }
@@ -54,13 +53,13 @@ fn is_empty(value: &Value) -> bool {
     value.is_null() || value.as_object().is_some_and(Map::is_empty) || value.as_array().is_some_and(Vec::is_empty)
 }
 
-/// The hash that names a template; `collisions` makes another one where the name is taken.
+/// The template hash, salted with the collision count.
 pub(super) fn hash(template: &Value, collisions: u64) -> String {
     let salt = if collisions == 0 { String::new() } else { collisions.to_string() };
     word(fnv(&format!("{template}{salt}")), 10)
 }
 
-/// The revision of a workload's present template. It has the highest number, also when an earlier template comes back.
+/// The revision of the current template. It gets the highest number, even when an earlier template is restored.
 pub(super) fn newest_revision(world: &mut World, kind: &'static Kind, owner: &Value) -> Arc<Value> {
     let uid = owner["metadata"]["uid"].as_str().unwrap_or_default();
     let keys = world.dependents(uid, REVISIONS.id);
@@ -73,7 +72,7 @@ pub(super) fn newest_revision(world: &mut World, kind: &'static Kind, owner: &Va
     let data = json!({"spec": {"template": template}});
     let same = all.into_iter().filter(|revision| revision["data"] == data).max_by_key(|revision| number(revision));
     let key = (text(&owner["metadata"]["namespace"]), format!("{}-{hash}", name_of(owner)));
-    // One of a deleted workload of this name may still be there; it is as good.
+    // Reuse a revision left by a deleted workload of the same name.
     if let Some(known) = same.or_else(|| world.get(&REVISIONS, &key)) {
         if number(&known) >= highest {
             return known;
@@ -91,7 +90,7 @@ pub(super) fn newest_revision(world: &mut World, kind: &'static Kind, owner: &Va
     world.put(&REVISIONS, revision)
 }
 
-/// A workload as it was at one of its revisions.
+/// The workload with the template of `revision`.
 pub(super) fn at_revision(owner: &Value, revision: &Value) -> Value {
     let mut template = revision["data"]["spec"]["template"].clone();
     template.as_object_mut().map(|template| template.remove("$patch"));
@@ -115,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_are_compared_by_what_they_say() {
+    fn templates_are_compared_semantically() {
         let one = template(json!({"app": "web"}), json!("32Mi"));
         let hashed = json!({"app": "web", TEMPLATE_HASH: "abc"});
         for memory in [json!("0.03125Gi"), json!("33554432"), json!(33_554_432)] {

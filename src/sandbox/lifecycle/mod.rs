@@ -1,5 +1,5 @@
-//! The lifecycle API (`EvictionRequest`, `Eviction`, the pod's `evictionResponders`): what a server takes and what it
-//! refuses, in its words. The rules of an Eviction's status are in `status`. May not: move an eviction on.
+//! Validation of the lifecycle API (`EvictionRequest`, `Eviction` and the pod's `evictionResponders`), with the real
+//! API server's messages.
 
 mod status;
 
@@ -10,7 +10,7 @@ pub(super) use self::status::in_order;
 use super::answer::{Cause, Failure};
 use super::registry::{EVICTION_REQUESTS, EVICTIONS, Kind};
 
-/// The responder that Kubernetes itself is, and its place.
+/// Name and priority of the built-in responder.
 pub(super) const EVICTOR: (&str, i64) = ("imperative-eviction.k8s.io/evictor", 100);
 
 /// Whether a resource belongs to this API.
@@ -18,13 +18,13 @@ pub(super) fn owns(kind: &Kind) -> bool {
     kind.group == EVICTIONS.group
 }
 
-/// Drops the pod field that a server without this API does not know.
+/// Drops `evictionResponders`, as a server without this API does.
 pub(super) fn forget_responders(kind: &Kind, object: &mut Value) {
     let spec = if kind.plural == "pods" { object.get_mut("spec") } else { object.pointer_mut("/spec/template/spec") };
     spec.and_then(Value::as_object_mut).map(|spec| spec.remove("evictionResponders"));
 }
 
-/// What a server finds wrong with a new object (`old` is `None`) or a write to an object or to its status.
+/// Validates a create (`old` is `None`), an update or a status update.
 pub(super) fn check(
     kind: &Kind,
     subresource: Option<&str>,
@@ -47,7 +47,7 @@ pub(super) fn check(
     if causes.is_empty() { Ok(()) } else { Err(Failure::invalid(kind.group, kind.kind, name, &causes)) }
 }
 
-/// Cuts the times of a status to whole seconds, as these objects keep them.
+/// Truncates a status's timestamps to seconds, as they are stored.
 pub(super) fn whole_seconds(status: &mut Value) {
     match status {
         Value::Object(map) => {
@@ -104,7 +104,7 @@ fn spec(kind: &Kind, spec: &Value) -> Vec<Cause> {
     causes
 }
 
-/// What is wrong with the `evictionResponders` of a pod's spec.
+/// Validates a pod spec's `evictionResponders`.
 pub(super) fn responders_of_a_pod(spec: &Value, path: &str) -> Vec<Cause> {
     let Some(list) = spec["evictionResponders"].as_array() else { return Vec::new() };
     let path = format!("{path}.evictionResponders");
@@ -140,7 +140,7 @@ const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower ca
     and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is \
     '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 
-/// The name of a requester or responder that is not Kubernetes itself: `DOMAIN/KEY`.
+/// Validates a third-party requester or responder name: `DOMAIN/KEY`.
 fn foreign_name(field: &str, name: &Value) -> Option<Cause> {
     let Some(name) = text(name) else { return Some(Cause::required(field, "")) };
     let why = match name.split_once('/') {
@@ -172,9 +172,9 @@ fn text(value: &Value) -> Option<&str> {
     value.as_str().filter(|text| !text.is_empty())
 }
 
-/// A value that is not shown in quotes.
-fn invalid(field: impl Into<String>, value: &str, sentence: &str) -> Cause {
-    Cause { reason: "FieldValueInvalid", message: format!("Invalid value: {value}: {sentence}"), field: field.into() }
+/// An `Invalid value` cause with an unquoted value.
+fn invalid(field: impl Into<String>, value: &str, detail: &str) -> Cause {
+    Cause { reason: "FieldValueInvalid", message: format!("Invalid value: {value}: {detail}"), field: field.into() }
 }
 
 fn one_of(field: &str, value: &Value, allowed: &[&str]) -> Option<Cause> {

@@ -1,5 +1,5 @@
-//! The rules that a server keeps for every write to the status of an Eviction, whoever writes: responders take their
-//! turns in order, one at a time, and only the one whose turn it is may report.
+//! Validation of Eviction status updates: responders become active in order, one at a time, and only the active one may
+//! report.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use serde_json::Value;
 use super::{EVICTOR, RESERVED_PRIORITY, invalid, one_of, text};
 use crate::sandbox::answer::Cause;
 
-/// How long a responder may be silent.
+/// The heartbeat deadline.
 const SILENCE: Duration = Duration::from_mins(20);
-/// How far clocks may differ.
+/// Allowed clock skew.
 const SKEW: Duration = Duration::from_secs(30);
-/// The furthest end that is believed.
+/// Upper bound of `expectedCompletionTime`, from now.
 const FURTHEST: Duration = Duration::from_hours(24 * 365 * 10);
 const STATES: [&str; 5] = ["Active", "Canceled", "Completed", "Inactive", "Interrupted"];
 const OVER: [&str; 3] = ["Canceled", "Completed", "Interrupted"];
@@ -33,8 +33,8 @@ pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause
         let stands = before.is_some_and(|c| c["status"] == "True");
         let kept = after.is_some_and(|a| a["status"] != "False" && before.is_some_and(|b| b["reason"] == a["reason"]));
         if stands && !kept {
-            let sentence = format!("{kind} condition status cannot be reverted");
-            causes.push(invalid("status.conditions", &shown_conditions(new), &sentence));
+            let detail = format!("{kind} condition status cannot be reverted");
+            causes.push(invalid("status.conditions", &shown_conditions(new), &detail));
         }
         over |= (stands && !kept) || after.is_some_and(|c| c["status"] == "True");
     }
@@ -94,7 +94,7 @@ fn conditions(new: &Value) -> Vec<Cause> {
     causes
 }
 
-/// The responders in the order of their turns: by priority, then by domain from its top label, then by key.
+/// Responders in activation order: by priority, then by domain from the TLD, then by key.
 pub(in crate::sandbox) fn in_order(responders: &[Value]) -> Vec<&Value> {
     let mut sorted: Vec<&Value> = responders.iter().collect();
     sorted.sort_by_key(|responder| {
@@ -106,7 +106,7 @@ pub(in crate::sandbox) fn in_order(responders: &[Value]) -> Vec<&Value> {
     sorted
 }
 
-/// Whose turn it was, and what a write makes of it.
+/// The responder states before a write, and how the write changes them.
 struct Turns<'a> {
     before: Vec<&'a Value>,
     active: Option<usize>,
@@ -177,8 +177,8 @@ fn target(
 ) -> Vec<Cause> {
     let name = responder["name"].as_str().unwrap_or_default();
     let Some(report) = report else {
-        let sentence = format!("{name:?} has to be tracked in status.responders first");
-        return vec![invalid(at, &shown_target(responder), &sentence)];
+        let detail = format!("{name:?} has to be tracked in status.responders first");
+        return vec![invalid(at, &shown_target(responder), &detail)];
     };
     let mut causes = Vec::new();
     if let Some(priority) = responder["priority"].as_i64() {
@@ -192,20 +192,20 @@ fn target(
     let state = responder["state"].as_str().unwrap_or_default();
     let field = format!("{at}.state");
     if !allowed.contains(&state) {
-        let sentence = format!("must be one of: {}, because {because}", allowed.join(", "));
-        causes.push(Cause::invalid(field, state, &sentence));
+        let detail = format!("must be one of: {}, because {because}", allowed.join(", "));
+        causes.push(Cause::invalid(field, state, &detail));
         return causes;
     }
     let done = time(report, "completionTime");
     let seen = time(report, "startTime").map(|start| time(report, "heartbeatTime").unwrap_or(start));
     if state != "Active" && done.is_none() && !over && seen.is_some_and(|seen| now < seen + SILENCE - SKEW) {
-        let sentence = "must stay Active because the responder is in progress and it should report \
+        let detail = "must stay Active because the responder is in progress and it should report \
             status.responders.heartbeatTime or status.responders.completionTime";
-        causes.push(Cause::forbidden(field.clone(), sentence));
+        causes.push(Cause::forbidden(field.clone(), detail));
     }
     if state == "Completed" && done.is_none() {
-        let sentence = "cannot become Completed because the responder didn't report status.responders.completionTime";
-        causes.push(Cause::invalid(field, state, sentence));
+        let detail = "cannot become Completed because the responder didn't report status.responders.completionTime";
+        causes.push(Cause::invalid(field, state, detail));
     }
     causes
 }
@@ -218,8 +218,8 @@ fn reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
         list => format!("[{}]", list.iter().map(shown_report).collect::<Vec<_>>().join(",")),
     };
     if targets.len() != after.len() {
-        let sentence = "must be the same length as status.targetResponders and contain the same keys";
-        return vec![invalid(FIELD, &shown(), sentence)];
+        let detail = "must be the same length as status.targetResponders and contain the same keys";
+        return vec![invalid(FIELD, &shown(), detail)];
     }
     if targets.iter().any(|target| named(after, &target["name"]).is_none()) {
         return vec![invalid(FIELD, &shown(), "must contain the same keys as status.targetResponders")];
@@ -242,7 +242,7 @@ fn time(report: &Value, field: &str) -> Option<Timestamp> {
     report[field].as_str()?.parse().ok()
 }
 
-/// What is wrong with the times that a responder reports.
+/// Validates a responder's timestamps.
 fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Vec<Cause> {
     let start = time(new, "startTime");
     let is_near = |time: Timestamp| time > now - SKEW && time < now + SKEW;
@@ -258,7 +258,7 @@ fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Ve
             continue;
         }
         let Some(after) = after.filter(|after| before != Some(*after)) else { continue };
-        // A second start or end is refused as a change of what is fixed.
+        // `fixed_fields` rejects a changed start or completion time.
         if before.is_some() && matches!(field, "startTime" | "completionTime") {
             continue;
         }
@@ -278,7 +278,7 @@ fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Ve
     causes
 }
 
-/// What may be set once only, and the forms of single fields.
+/// Validates set-once fields and individual field formats.
 fn fixed_fields(old: &Value, new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut fixed = |before: &Value, after: &Value, field: String| {
