@@ -30,7 +30,7 @@ mod tests {
     }
 
     #[test]
-    fn each_way_has_its_rights() {
+    fn each_mode_requires_its_permissions() {
         assert_eq!(names(Mode::Api), ["get pods", "list pods", "watch pods", "create pods/eviction"]);
         let request = names(Mode::Request);
         assert!(request.contains(&"create evictionrequests.lifecycle.k8s.io".to_owned()), "{request:?}");

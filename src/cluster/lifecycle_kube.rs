@@ -63,7 +63,7 @@ impl Lifecycle for KubeLifecycle {
             Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == "evictions")),
             // A missing API group returns a plain-text 404 without a reason.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
-            Err(error) => Err(ClusterError::of("cannot ask for the lifecycle API", &error)),
+            Err(error) => Err(ClusterError::of("cannot discover the lifecycle API", &error)),
         }
     }
 
@@ -72,7 +72,8 @@ impl Lifecycle for KubeLifecycle {
         match write {
             Write::Request(new) => {
                 let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
-                let request = serde_json::from_value(views::request_json(new)).expect("it was written for this type");
+                let request =
+                    serde_json::from_value(views::request_json(new)).expect("the JSON is a valid EvictionRequest");
                 made(requested(self.wishes(namespace).create(&params, &request).await))
             }
             Write::Intend { request, intent } => {
@@ -135,7 +136,7 @@ impl Lifecycle for KubeLifecycle {
         let body =
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata, "deleteOptions": options});
         let request = http::Request::post(path).header(http::header::CONTENT_TYPE, "application/json");
-        let request = request.body(body.to_string().into_bytes()).expect("names in a cluster are good in a path");
+        let request = request.body(body.to_string().into_bytes()).expect("object names are valid path segments");
         match self.write.request::<Value>(request).await {
             Ok(_) => EvictAnswer::Accepted,
             Err(kube::Error::Api(status)) => evict_refusal(&status),
@@ -273,7 +274,7 @@ fn blind<T>(error: &watcher::Error) -> Change<T> {
             Change::Blind { reason: explain::one_line(&status.message), is_forbidden: false }
         }
         watcher::Error::NoResourceVersion => {
-            Change::Blind { reason: "the API server's list has no version".to_owned(), is_forbidden: false }
+            Change::Blind { reason: "the list response has no resourceVersion".to_owned(), is_forbidden: false }
         }
     }
 }
@@ -312,9 +313,7 @@ fn refusal(error: &kube::Error) -> Written {
 /// Maps the response to a create, where 404 means that the API or the namespace is missing.
 fn made(written: Written) -> Written {
     match written {
-        Written::Gone => {
-            Written::Lost { message: "the namespace or lifecycle.k8s.io is not there any more".to_owned() }
-        }
+        Written::Gone => Written::Lost { message: "the namespace or lifecycle.k8s.io no longer exists".to_owned() },
         written => written,
     }
 }

@@ -69,8 +69,8 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
     let behaviour = Behaviour { stop_delay: Duration::from_secs(1), ..Behaviour::default() };
     let config = SandboxConfig { lifecycle: Lifecycle::Controllers, behaviour, ..SandboxConfig::default() };
     let stage = Stage::open(config, WEB, 3, "deployment/web").await?;
-    say("\nThe three pods shall leave. Their template names two responders that have something to do \
-         before: a backup, then the traffic. A PodDisruptionBudget wants two of the pods to be there.\n\n\
+    say("\nThis demo evicts three pods. Their template lists two responders that run \
+         first: a backup, then a traffic drain. A PodDisruptionBudget keeps two pods available.\n\n\
          On a real cluster you would type:\n\n    kubectl kapr evict deployment/web -n shop\n\n\
          and the responders would run somewhere else:\n\n    \
          kubectl kapr respond -n shop --name backup.acme.io/web \\\n        --exec './backup \"$KAPR_POD_NAME\"'\n\n");
@@ -94,8 +94,8 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
         respond(&session, "backup.acme.io/web", Pretended(BACKUP), closing.clone()),
         respond(&session, "traffic.acme.io/web", Pretended(TRAFFIC), closing.clone()),
     );
-    let epilogue = "Each pod left after both responders had output that they are done, and the next one was not asked \
-                    before its successor was ready.";
+    let epilogue = "Each pod was evicted after both responders completed, and the next eviction waited \
+                    until its replacement was ready.";
     ended("eviction", epilogue, exit?, Exit::Done)
 }
 

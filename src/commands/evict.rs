@@ -147,7 +147,7 @@ async fn way(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> Co
         ModeFlag::Auto if !is_served => Mode::Api,
         ModeFlag::Request | ModeFlag::Drive if !is_served => {
             return Err(CommandError::refused("the cluster does not serve lifecycle.k8s.io/v1alpha1")
-                .hint("it needs Kubernetes 1.37 with the feature gate EvictionRequestAPI and that API switched on")
+                .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled")
                 .hint("--mode api evicts without responders"));
         }
         ModeFlag::Auto | ModeFlag::Request => Mode::Request,
@@ -157,7 +157,7 @@ async fn way(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> Co
     let namespace = &session.connection.namespace;
     session.before().expect(namespace, &rights_to(mode), LackOf::Work).await?;
     if flag != ModeFlag::Auto || mode != Mode::Request {
-        let leaves_it = || Err("--mode request leaves their work to them".to_owned());
+        let leaves_it = || Err("--mode request does not fall back to drive mode".to_owned());
         return Ok(Way { mode, fallback: if flag == ModeFlag::Request { leaves_it() } else { Ok(()) } });
     }
     let missing = missing_rights(&session.connection.read, namespace, &rights_to(Mode::Drive)).await?;
@@ -166,7 +166,7 @@ async fn way(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> Co
         return Ok(Way { mode, fallback: Ok(()) });
     }
     let names = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let reason = format!("this process may not do their work ({names}); --mode api evicts without responders");
+    let reason = format!("drive mode lacks permissions ({names}); --mode api evicts without responders");
     Ok(Way { mode, fallback: Err(reason) })
 }
 
@@ -200,10 +200,10 @@ async fn conduct(
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {
             let command = withdrawal(&session.connection, &requests.collect::<Vec<_>>());
-            format!("stopped at once; what is left withdraws with: {command}")
+            format!("stopped at once; withdraw the remaining requests with: {command}")
         }
     };
-    let message = "withdrawing: responders are told that the pods stay; a second signal stops at once".to_owned();
+    let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
     let notice = Event::Notice { level: Level::Info, message };
     let stop = move |signal| drop(send.send(Stop::Interrupted { signal }));
     let signals = tokio::spawn(signals::forward(screen.clone(), notice, stop, abort_message));
@@ -256,7 +256,7 @@ mod tests {
     #[case("arn:aws:eks:eu-west-1:1:cluster/prod", "arn:aws:eks:eu-west-1:1:cluster/prod")]
     #[case("my cluster", "'my cluster'")]
     #[case("a'; rm -r x", r"'a'\''; rm -r x'")]
-    fn a_word_for_the_shell(#[case] word: &str, #[case] want: &str) {
+    fn words_are_quoted_for_the_shell(#[case] word: &str, #[case] want: &str) {
         assert_eq!(in_shell(word), want);
     }
 }

@@ -27,7 +27,7 @@ fn sentences<'a>(pods: impl Iterator<Item = (&'a TargetPod, Vec<BudgetView>)>, m
     let sentence = |((reason, remedy), pods): ((String, &str), Vec<&TargetPod>)| {
         let names = names(&pods);
         let has_responders = mode != Mode::Api && pods.iter().any(|pod| !pod.responders.is_empty());
-        let responder_note = if has_responders { " Their responders would be asked to work before that." } else { "" };
+        let responder_note = if has_responders { " Their responders would still run first." } else { "" };
         format!("{reason}: {names}.{remedy}{responder_note}")
     };
     blocked.into_iter().map(sentence).collect()
@@ -51,25 +51,27 @@ fn reason(budgets: &[BudgetView]) -> Option<(String, &'static str)> {
         [one] => one,
         many => {
             let names = text::list(many.iter().map(|budget| &*budget.name), NAMED);
-            return Some((format!("No eviction gets past more than one PodDisruptionBudget ({names})"), ""));
+            return Some((format!("Cannot evict pods with more than one PodDisruptionBudget ({names})"), ""));
         }
     };
     let BudgetView { name, healthy, needed, expected, trouble, .. } = one;
-    let never = format!("PodDisruptionBudget {name} can never let a pod leave");
+    let never = format!("PodDisruptionBudget {name} can never allow an eviction");
     match one {
         _ if one.allowed > 0 => None,
         _ if !trouble.is_empty() => {
-            let remedy = if trouble.ends_with(UNSCALED) { " With a number as minAvailable it could." } else { "" };
-            Some((format!("PodDisruptionBudget {name} lets no pod leave ({trouble})"), remedy))
+            let remedy = if trouble.ends_with(UNSCALED) { " Set minAvailable to an integer." } else { "" };
+            Some((format!("PodDisruptionBudget {name} allows no disruptions ({trouble})"), remedy))
         }
         _ if one.is_hopeless() && one.counts_pods => {
-            Some((format!("{never} (it needs {needed} healthy of {expected})"), " With one replica more it could."))
+            Some((format!("{never} (it needs {needed} healthy of {expected})"), " Add a replica."))
         }
         _ if one.is_hopeless() => {
-            Some((format!("{never} (it needs {needed} healthy of {expected})"), " With maxUnavailable: 1 it could."))
+            Some((format!("{never} (it needs {needed} healthy of {expected})"), " Use maxUnavailable: 1 instead."))
         }
         _ => Some((
-            format!("PodDisruptionBudget {name} lets no pod leave now (it needs {needed} healthy and has {healthy})"),
+            format!(
+                "PodDisruptionBudget {name} allows no disruptions now (it needs {needed} healthy and has {healthy})"
+            ),
             "",
         )),
     }

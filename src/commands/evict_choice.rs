@@ -40,7 +40,7 @@ impl Chosen {
 /// Rejects an empty selector, such as an unset shell variable, which would match every pod.
 pub(super) fn selector(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() {
-        Err("an empty selector would pick every pod of the namespace")
+        Err("an empty selector would match every pod in the namespace")
     } else {
         Ok(text.to_owned())
     }
@@ -62,7 +62,7 @@ pub(super) async fn choose(
     }
     match names(&args.what)? {
         Some(names) if args.off_target => {
-            let sentence = format!("--off-target is for a workload, not for pod/{}", names.join(", pod/"));
+            let sentence = format!("--off-target requires a workload, not pod/{}", names.join(", pod/"));
             Err(CommandError::usage(sentence))
         }
         Some(names) => by_name(&names, session, lifecycle, mode).await,
@@ -70,8 +70,8 @@ pub(super) async fn choose(
             let kind = args.what[0].split('/').next().unwrap_or_default();
             if WorkloadKind::parse(kind).is_none() {
                 let known =
-                    "write pod/NAME, or a deployment, statefulset, daemonset, replicaset, job or rollout as TYPE/NAME";
-                return Err(CommandError::usage(format!("{kind:?} is no kind of pods that is known here: {known}")));
+                    "use pod/NAME, or a deployment, statefulset, daemonset, replicaset, job or rollout as TYPE/NAME";
+                return Err(CommandError::usage(format!("{kind:?} is not a supported resource type: {known}")));
             }
             let reference = workload_arg::parse(&args.what, &session.connection.namespace)?;
             of_workload(args, &reference, session, lifecycle).await
@@ -83,24 +83,24 @@ pub(super) async fn choose(
 fn names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
     let is_pod = |kind: &str| ["pod", "pods", "po"].contains(&kind.to_ascii_lowercase().as_str());
     let Some(first) = words.first() else {
-        return Err(CommandError::usage("name the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME"));
+        return Err(CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME"));
     };
     let names = match first.split_once('/') {
         None if is_pod(first) => words[1..].to_vec(),
         Some((kind, _)) if is_pod(kind) => {
             let name = |word: &String| {
                 let name = word.split_once('/').filter(|(kind, _)| is_pod(kind)).map(|(_, name)| name.to_owned());
-                name.ok_or_else(|| CommandError::usage(format!("{word:?} names no pod: write pod/NAME")))
+                name.ok_or_else(|| CommandError::usage(format!("{word:?} is not a pod: use pod/NAME")))
             };
             words.iter().map(name).collect::<CommandResult<Vec<_>>>()?
         }
         _ => return Ok(None),
     };
     if let Some(bad) = names.iter().find(|name| !crate::core::recommendation::is_name(name, 253)) {
-        return Err(CommandError::usage(format!("{bad:?} is not a valid name of a pod")));
+        return Err(CommandError::usage(format!("{bad:?} is not a valid pod name")));
     }
     if names.is_empty() {
-        return Err(CommandError::usage("name the pods: pod/NAME"));
+        return Err(CommandError::usage("specify the pods: pod/NAME"));
     }
     Ok(Some(names))
 }
@@ -119,7 +119,7 @@ async fn by_name(names: &[String], session: &Session, lifecycle: &KubeLifecycle,
     let mut warnings = warnings_about(session, &pods, &targets).await;
     warnings.extend(replaced.iter().map(|pod| {
         let name = &pod.name;
-        format!("the pod {name} of the interrupted eviction has left; the one of that name now is another one and stays: evict it again if it is to leave, too")
+        format!("the pod {name} of the interrupted eviction is gone; a new pod has its name and is skipped: run the command again to evict it")
     }));
     Ok(Chosen::new(targets, pods, format!("{} named", names.len()), warnings))
 }
@@ -142,17 +142,16 @@ async fn of_workload(
     }
     let record = session.journal(&workload).await?.record;
     let run = successors::meant(&record).ok_or_else(|| {
-        let sentence =
-            format!("no run of {reference} succeeded or is at work: its pods have no recommendation to be at");
+        let sentence = format!("no run of {reference} is active or has succeeded: --off-target has no target");
         CommandError::refused(sentence).hint(command("history", reference))
     })?;
     let views = session.cluster.pods(&workload).await?.pods;
     targets = choice::off_target(targets, &views, &run.target);
     if let Some(values) = successors::born_without(&workload, &record, &run.target).filter(|_| !targets.is_empty()) {
-        let sentence = format!("the template of {reference} has {values}: the successors would be off target again");
+        let sentence = format!("the template of {reference} has {values}: replacement pods would also be off target");
         let next = if record.active().is_some() { "status" } else { "export" };
         return Err(CommandError::refused(sentence)
-            .hint("put the values of the recommendation into the template; that replaces the pods, too")
+            .hint("apply the recommendation to the template, which also replaces the pods")
             .hint(command(next, reference)));
     }
     // Values that an admission policy sets on new pods do not depend on the template.

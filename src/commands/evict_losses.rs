@@ -24,7 +24,7 @@ pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<Strin
     for (name, pods) in of_jobs {
         match jobs::read(&session.connection.read, &session.connection.namespace, name).await {
             Ok(job) => out.extend(job.and_then(|job| end_of(name, &job, &pods))),
-            Err(error) => out.push(format!("Whether job/{name} ends as failed is not known: {error}.")),
+            Err(error) => out.push(format!("Cannot determine whether job/{name} will fail: {error}.")),
         }
     }
     out
@@ -41,7 +41,8 @@ fn sentences(pods: &[&TargetPod]) -> Vec<String> {
     };
     let scratch =
         those(|pod| !pod.scratch.is_empty()).map(|names| format!("The data in emptyDir volumes is lost: {names}."));
-    let alone = those(|pod| pod.owner_uid.is_none()).map(|names| format!("Nobody makes these pods again: {names}."));
+    let alone = those(|pod| pod.owner_uid.is_none())
+        .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
     scratch.into_iter().chain(alone).collect()
 }
 
@@ -50,6 +51,6 @@ fn end_of(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {
     job.ends_without(count).then(|| {
         let JobView { bears, failed, .. } = job;
         let so_far = if *failed > 0 { format!(", {failed} failed before") } else { String::new() };
-        format!("job/{name} ends as failed (backoffLimit {bears}{so_far}): {}.", names(pods))
+        format!("job/{name} will fail (backoffLimit {bears}{so_far}): {}.", names(pods))
     })
 }

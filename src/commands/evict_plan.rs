@@ -119,7 +119,7 @@ impl Row {
             if !trouble.is_empty() {
                 return format!("{name}: {trouble}");
             }
-            format!("{name}: {allowed} may leave, {healthy} healthy of {needed} needed")
+            format!("{name}: {allowed} allowed, {healthy} healthy of {needed} needed")
         };
         match &self.budgets {
             Ok(budgets) => budgets.iter().map(word).collect::<Vec<_>>().join("; "),

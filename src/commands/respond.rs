@@ -52,7 +52,7 @@ pub struct RespondArgs {
 
 /// Rejects an empty command, such as an unset shell variable, which would succeed for every pod.
 fn parse_command(text: &str) -> Result<String, &'static str> {
-    if text.trim().is_empty() { Err("an empty command would let every pod go") } else { Ok(text.to_owned()) }
+    if text.trim().is_empty() { Err("an empty command would succeed for every pod") } else { Ok(text.to_owned()) }
 }
 
 /// Validates a name as `spec.evictionResponders` does.
@@ -67,7 +67,7 @@ fn parse_name(text: &str) -> Result<String, &'static str> {
             Err("domains of k8s.io and kubernetes.io are reserved for Kubernetes itself")
         }
         Some((domain, key)) if is_name(domain, 253) && is_key(key) => Ok(text.to_owned()),
-        _ => Err("a responder is named DOMAIN/KEY in small letters, such as acme.io/database"),
+        _ => Err("expected DOMAIN/KEY with a lowercase domain, such as acme.io/database"),
     }
 }
 
@@ -88,7 +88,7 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
     if !lifecycle.is_served().await? {
         return Err(CommandError::refused("the cluster does not serve lifecycle.k8s.io/v1alpha1")
-            .hint("it needs Kubernetes 1.37 with the feature gate EvictionRequestAPI and that API switched on"));
+            .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled"));
     }
     let namespace = (!args.all_namespaces).then(|| session.connection.namespace.clone());
     let place = namespace.as_deref().unwrap_or_default();
@@ -120,7 +120,7 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
 async fn forward(close: watch::Sender<Closing>, screen: Screen<Event>) -> i32 {
     let Ok(mut signals) = Signals::listen() else { return std::future::pending().await };
     let first = signals.next().await;
-    let message = "ending: nothing new is begun, what runs is let finish; a second signal stops it".to_owned();
+    let message = "shutting down: waiting for running hooks; a second signal stops them".to_owned();
     screen.tell(&Event::Notice { level: Level::Info, message });
     let _ = close.send(Closing::Finishing);
     tokio::spawn(async move {
@@ -149,7 +149,7 @@ mod tests {
     #[case("under_score.io/x", false)]
     #[case("k8s.io/x", false)]
     #[case("imperative-eviction.k8s.io/evictor", false)]
-    fn names_as_pods_may_give_them(#[case] name: &str, #[case] is_good: bool) {
+    fn responder_names_are_validated(#[case] name: &str, #[case] is_good: bool) {
         assert_eq!(parse_name(name).is_ok(), is_good);
         assert!(parse_name(&format!("{}/x", "a".repeat(254))).is_err());
     }

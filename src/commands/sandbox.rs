@@ -48,9 +48,9 @@ fn versions() -> impl TypedValueParser<Value = Version> {
 }
 
 fn lifecycles() -> impl TypedValueParser<Value = Lifecycle> {
-    let controllers = "The API and the controllers that move evictions on";
+    let controllers = "The API and the eviction controllers";
     choice([
-        (PossibleValue::new("absent").help("None of it"), Lifecycle::Absent),
+        (PossibleValue::new("absent").help("No lifecycle API"), Lifecycle::Absent),
         (PossibleValue::new("api").help("The API alone, as in 1.37 with its feature gate on"), Lifecycle::Api),
         (PossibleValue::new("controllers").help(controllers), Lifecycle::Controllers),
     ])
@@ -58,7 +58,7 @@ fn lifecycles() -> impl TypedValueParser<Value = Lifecycle> {
 
 pub async fn run(args: &SandboxArgs) -> CommandResult {
     if !args.listen.ip().is_loopback() {
-        let sentence = format!("{} is not a loopback address: the sandbox knows no passwords", args.listen);
+        let sentence = format!("{} is not a loopback address: the sandbox has no authentication", args.listen);
         return Err(CommandError::usage(sentence).hint("use 127.0.0.1:PORT"));
     }
     let config = SandboxConfig { version: args.kubernetes, lifecycle: args.evictions, ..SandboxConfig::default() };
@@ -111,7 +111,7 @@ async fn begin(sandbox: &Sandbox) -> CommandResult<()> {
     let failed = |what: String| CommandError::say(Exit::Unexpected, format!("the embedded cluster {what}"));
     sandbox.apply_yaml(WEB).await.map_err(|failure| failed(format!("refused its workload: {}", failure.message)))?;
     let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 8).await;
-    ready.map(|_| ()).map_err(|_| failed("did not get its pods ready".to_owned()))
+    ready.map(|_| ()).map_err(|_| failed("timed out waiting for ready pods".to_owned()))
 }
 
 /// The startup message, with commands to try.

@@ -85,10 +85,10 @@ impl Command {
 fn ended(status: std::io::Result<ExitStatus>, aside: Option<String>) -> Ended {
     let (how, what) = match status {
         Ok(status) if status.success() => return Ended { how: Ending::Done, message: String::new() },
-        Ok(status) if status.code() == Some(LATER) => (Ending::Later, "not now".to_owned()),
-        Ok(status) if status.code().is_none() => (Ending::Later, format!("the command was ended: {status}")),
+        Ok(status) if status.code() == Some(LATER) => (Ending::Later, "temporary failure".to_owned()),
+        Ok(status) if status.code().is_none() => (Ending::Later, format!("the command was killed: {status}")),
         Ok(status) => (Ending::Declined, format!("declined with {status}")),
-        Err(error) => (Ending::Later, format!("nobody knows how the command ended: {error}")),
+        Err(error) => (Ending::Later, format!("cannot get the command's exit status: {error}")),
     };
     let message = aside.map_or(what.clone(), |aside| format!("{what}: {aside}"));
     Ended { how, message }

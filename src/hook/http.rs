@@ -9,11 +9,11 @@ use crate::core::eviction::duty::Ending;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
-    #[error("not an address: {0}")]
+    #[error("invalid URL: {0}")]
     Malformed(String),
-    #[error("the address must begin with http:// or https://")]
+    #[error("the URL must start with http:// or https://")]
     Scheme,
-    #[error("no HTTP client can be made")]
+    #[error("cannot create an HTTP client")]
     Client(#[source] reqwest::Error),
 }
 
@@ -39,7 +39,7 @@ impl Endpoint {
         let later = |message: String| Ended { how: Ending::Later, message };
         let mut answer = match self.client.post(self.url.clone()).json(&job.json()).send().await {
             Ok(answer) => answer,
-            Err(error) => return later(format!("no answer: {}", error.without_url())),
+            Err(error) => return later(format!("request failed: {}", error.without_url())),
         };
         let status = answer.status();
         let (mut lines, mut last) = (Lines::default(), None);
@@ -47,7 +47,7 @@ impl Endpoint {
             let (whole, is_end) = match answer.chunk().await {
                 Ok(Some(bytes)) => (lines.push(&bytes), false),
                 Ok(None) => (lines.rest().into_iter().collect(), true),
-                Err(error) => return later(format!("the answer broke off: {}", error.without_url())),
+                Err(error) => return later(format!("the response was interrupted: {}", error.without_url())),
             };
             for text in whole {
                 last = Some(text.clone());
@@ -76,7 +76,7 @@ fn ended(status: StatusCode, last: Option<String>) -> Ended {
     let (how, what) = match status {
         status if status.is_success() => return Ended { how: Ending::Done, message: String::new() },
         StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {
-            (Ending::Later, format!("not now ({status})"))
+            (Ending::Later, format!("temporary failure ({status})"))
         }
         status => (Ending::Declined, format!("declined with {status}")),
     };

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_come_whole_and_end_somewhere() {
+    fn lines_are_split_and_truncated() {
         let mut lines = Lines::default();
         assert_eq!(lines.push(b"one\ntw"), ["one"]);
         assert_eq!(lines.push(b"o\r10 %\r\n\n"), ["two", "10 %"]);

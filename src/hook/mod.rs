@@ -16,7 +16,7 @@ use crate::core::eviction::objects::{EvictionView, TargetPod};
 
 /// The work that a responder does for a pod.
 pub trait Hook: Send + Sync {
-    /// Runs the hook once, sending its output to `output`. Returns soon after `stop` is signaled or dropped.
+    /// Runs the hook once, sending its lines to `output`. Returns soon after `stop` is signaled or dropped.
     fn run(
         &self,
         job: &Job,

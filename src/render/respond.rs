@@ -62,9 +62,9 @@ impl Reporter<Event> for Plain {
 
 fn turn_sentence(turn: &TurnEvent) -> String {
     let word = match turn.state {
-        DutyState::Begun => "our turn",
+        DutyState::Begun => "started",
         DutyState::Working => "",
-        DutyState::Resting => "later",
+        DutyState::Resting => "retrying",
         DutyState::Done => "done",
         DutyState::Declined => "declined",
         DutyState::Stopped => "stopped",
@@ -79,7 +79,7 @@ fn tally_sentence(tally: &Tally) -> String {
     let Tally { done, declined, stopped, left, .. } = tally;
     let left = match left.as_slice() {
         [] => String::new(),
-        left => format!("; still our turn: {}", text::list(left.iter().map(String::as_str), 10)),
+        left => format!("; still active for: {}", text::list(left.iter().map(String::as_str), 10)),
     };
     format!("{done} done, {declined} declined, {stopped} stopped{left}")
 }

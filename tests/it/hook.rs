@@ -1,4 +1,4 @@
-//! What a responder runs: real commands and a real HTTP endpoint, without a cluster.
+//! Responder hooks, tested with real commands and a local HTTP server.
 
 use std::time::Duration;
 
@@ -53,11 +53,11 @@ fn job() -> Job {
     }
 }
 
-/// Runs it to its end; what it said, lines on the side in brackets.
+/// Runs a hook to completion. Local-only output lines are returned in brackets.
 async fn run(hook: &impl Hook) -> (Ended, Vec<String>) {
-    let (said, mut lines) = mpsc::unbounded_channel();
+    let (output, mut lines) = mpsc::unbounded_channel();
     let (_stay, stop) = oneshot::channel();
-    let ended = hook.run(&job(), said, stop).await;
+    let ended = hook.run(&job(), output, stop).await;
     let mut all = Vec::new();
     while let Some(line) = lines.recv().await {
         all.push(if line.aside { format!("[{}]", line.text) } else { line.text });
@@ -68,8 +68,8 @@ async fn run(hook: &impl Hook) -> (Ended, Vec<String>) {
 #[cfg(unix)]
 #[rstest]
 #[case("true", Ending::Done, "")]
-#[case("exit 75", Ending::Later, "not now")]
-#[case("kill -9 $$", Ending::Later, "the command was ended: signal: 9 (SIGKILL)")]
+#[case("exit 75", Ending::Later, "temporary failure")]
+#[case("kill -9 $$", Ending::Later, "the command was killed: signal: 9 (SIGKILL)")]
 #[case("echo too big >&2; exit 3", Ending::Declined, "declined with exit status: 3: too big")]
 #[tokio::test]
 async fn exit_codes(#[case] script: &str, #[case] how: Ending, #[case] message: &str) {
@@ -79,25 +79,25 @@ async fn exit_codes(#[case] script: &str, #[case] how: Ending, #[case] message: 
 
 #[cfg(unix)]
 #[tokio::test]
-async fn the_command_knows_the_pod() {
+async fn the_command_gets_the_pod_in_its_environment() {
     let script = "echo $KAPR_POD_NAMESPACE/$KAPR_POD_NAME $KAPR_POD_UID $KAPR_POD_NODE; echo $KAPR_POD_LABELS; \
         printf '%s %s %s' $KAPR_EVICTION $KAPR_RESPONDER $KAPR_ATTEMPT";
     let (_, lines) = run(&Command(script.to_owned())).await;
     assert_eq!(lines, ["shop/web-1 u-1 node-a", "app=web,tier=db", "pod-1-web-1 acme.io/x 2"]);
 }
 
-/// Also what it has started: the whole group gets the signal, and has time to undo its work when the shell has ended.
+/// The whole process group gets SIGTERM, and has time to clean up after the shell exits.
 #[cfg(unix)]
 #[rstest]
 #[case("trap 'echo undone; exit 0' TERM; echo begun; sleep 100 & wait")]
 #[case("sh -c \"trap 'sleep 0.3; echo undone; exit' TERM; echo begun; sleep 100 & wait\" && echo never")]
 #[tokio::test]
-async fn a_command_is_asked_to_stop(#[case] script: &str) {
-    let (said, mut lines) = mpsc::unbounded_channel();
+async fn stopping_a_command_sends_sigterm(#[case] script: &str) {
+    let (output, mut lines) = mpsc::unbounded_channel();
     let (stop, stopped) = oneshot::channel();
     let command = Command(script.to_owned());
     let job = job();
-    let work = command.run(&job, said, stopped);
+    let work = command.run(&job, output, stopped);
     let stopping = async {
         assert_eq!(lines.recv().await.unwrap().text, "begun");
         stop.send(()).unwrap();
@@ -109,10 +109,10 @@ async fn a_command_is_asked_to_stop(#[case] script: &str) {
 
 #[rstest]
 #[case(200, "half\nwhole", Ending::Done, "")]
-#[case(503, "busy", Ending::Later, "not now (503 Service Unavailable): busy")]
+#[case(503, "busy", Ending::Later, "temporary failure (503 Service Unavailable): busy")]
 #[case(409, "too big", Ending::Declined, "declined with 409 Conflict: too big")]
 #[tokio::test]
-async fn answers_of_an_endpoint(#[case] status: u16, #[case] body: &str, #[case] how: Ending, #[case] message: &str) {
+async fn http_status_codes(#[case] status: u16, #[case] body: &str, #[case] how: Ending, #[case] message: &str) {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let server = MockServer::start().await;
     let pod = serde_json::json!({"pod": {"namespace": "shop", "name": "web-1", "uid": "u-1", "labels": {"app": "web"}},
@@ -125,7 +125,7 @@ async fn answers_of_an_endpoint(#[case] status: u16, #[case] body: &str, #[case]
 }
 
 #[tokio::test]
-async fn nobody_answers() {
+async fn connection_errors_are_retried_and_bad_urls_rejected() {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (ended, _) = run(&Endpoint::new("http://127.0.0.1:1/").unwrap()).await;
     assert_eq!(ended.how, Ending::Later);

@@ -126,7 +126,7 @@ impl Case {
     #[must_use]
     pub fn denied(self, message: &str, now: Timestamp) -> Self {
         if let Wish::Stay { why, .. } = &self.wish {
-            let message = format!("{why}; the withdrawal was not let in: {message}");
+            let message = format!("{why}; the withdrawal was denied: {message}");
             return Self { wish: Wish::Over(Fate::Stays { message }), ..self };
         }
         self.withdraw(message, now)
@@ -167,7 +167,7 @@ impl Case {
             return self.see_off(own, seen);
         }
         if self.is_taken_back(own, seen) {
-            let why = "somebody else has withdrawn its eviction".to_owned();
+            let why = "its eviction request was withdrawn externally".to_owned();
             self.wish = Wish::Stay { why: why.clone(), since: seen.now };
             return self.stay(own, &why, seen.now, seen);
         }
@@ -212,14 +212,14 @@ impl Case {
             Sighting::Gone => Fate::Evicted,
             Sighting::Present(pod) if pod.deleting_at.is_none() => {
                 let phase = pod.ended.as_ref().map_or("ended", |ended| ended.phase);
-                Fate::Ended { message: format!("it had ended by itself ({phase})") }
+                Fate::Ended { message: format!("it had already terminated ({phase})") }
             }
             Sighting::Present(_) if since < HELD => {
                 return self.drive_on(seen).or(|| Move::wait_until(after(over_at, HELD)));
             }
             Sighting::Present(pod) => {
-                let held = if pod.has_finalizers { "finalizers hold it" } else { "nobody has removed it yet" };
-                Fate::Ended { message: format!("its containers have ended; the object is still there: {held}") }
+                let held = if pod.has_finalizers { "it has finalizers" } else { "it has not been deleted yet" };
+                Fate::Ended { message: format!("its containers have terminated, but the pod still exists: {held}") }
             }
         };
         let last = self.drive_on(seen);

@@ -89,7 +89,7 @@ mod tests {
 
     /// A new pod has the name of the evicted one.
     #[test]
-    fn a_name_means_the_interrupted_eviction_for_an_hour() {
+    fn a_name_resolves_to_an_interrupted_eviction_for_an_hour() {
         let play = Play::begin(&[]);
         let requests = play.world.requests().cloned().collect::<Vec<_>>();
         let mut successor = pod(&[]);

@@ -17,8 +17,7 @@ pub struct Away {
 }
 
 impl Away {
-    /// Whether one more eviction may start with at max_unavailable `max_unavailable` pods unavailable. Evicting an unready pod costs no
-    /// availability.
+    /// Whether one more eviction may start within `max_unavailable`. Evicting an unready pod costs no availability.
     pub const fn allows(self, is_ready: bool, max_unavailable: usize) -> bool {
         self.leaving < max_unavailable && (!is_ready || self.missing + self.leaving_ready < max_unavailable)
     }
@@ -152,7 +151,7 @@ impl Crowd {
     /// A message for each unschedulable pod, with the scheduler's reason.
     pub fn unschedulable(&self) -> impl Iterator<Item = String> {
         let pods = self.groups.values().flat_map(|group| group.pods.values()).filter(|pod| pod.stays);
-        pods.filter_map(|pod| Some(format!("no node takes {}: {}", pod.name, pod.unschedulable.as_deref()?)))
+        pods.filter_map(|pod| Some(format!("cannot schedule {}: {}", pod.name, pod.unschedulable.as_deref()?)))
     }
 
     /// `None` if no tracked workload replaces the pod.

@@ -34,7 +34,7 @@ fn leaving(numbers: &[usize]) -> BTreeSet<PodUid> {
 }
 
 #[test]
-fn a_pod_without_a_successor_takes_a_place_until_it_is_gone() {
+fn a_pod_without_a_replacement_counts_until_it_is_gone() {
     for keeper in [Some(keeper("web")), None] {
         let mut crowd = Crowd::default();
         let pods = [0, 1, 2].map(|number| TargetPod { keeper: keeper.clone(), ..pod(number, true) });
@@ -46,20 +46,20 @@ fn a_pod_without_a_successor_takes_a_place_until_it_is_gone() {
 }
 
 #[test]
-fn what_the_workload_wants_counts_and_not_what_there_was() {
+fn desired_replicas_override_the_peak_ready_count() {
     let mut crowd = Crowd::default();
     crowd.list(&[pod(0, true), pod(1, true), pod(2, false)], |_| true);
-    assert!(crowd.may_leave(&uid(0), &leaving(&[]), 1), "two were there, as far as anybody knows");
+    assert!(crowd.may_leave(&uid(0), &leaving(&[]), 1), "the peak ready count is two");
     crowd.want(&keeper("web"), Some(4));
     assert!(!crowd.may_leave(&uid(0), &leaving(&[]), 2));
     assert!(crowd.may_leave(&uid(0), &leaving(&[]), 3));
-    assert!(crowd.may_leave(&uid(2), &leaving(&[]), 1), "one that is not ready is away already");
+    assert!(crowd.may_leave(&uid(2), &leaving(&[]), 1), "an unready pod is already unavailable");
     crowd.want(&keeper("web"), Some(2));
     assert!(crowd.may_leave(&uid(0), &leaving(&[]), 1), "it was scaled down");
 }
 
 #[test]
-fn pods_of_others_do_not_count() {
+fn pods_of_other_workloads_are_ignored() {
     let mut crowd = Crowd::default();
     let stranger = TargetPod { keeper: Some(keeper("other")), ..pod(9, true) };
     crowd.list(&[pod(0, true), stranger.clone()], |chosen| *chosen == uid(0));
@@ -69,7 +69,7 @@ fn pods_of_others_do_not_count() {
 
 /// A workload has a surge pod during its rollout.
 #[test]
-fn workloads_do_not_make_up_for_each_other() {
+fn a_surplus_does_not_offset_another_workloads_shortage() {
     let mut crowd = Crowd::default();
     let of = |name: &str, number, ready| TargetPod { keeper: Some(keeper(name)), ..pod(number, ready) };
     crowd.list(&[of("a", 0, true), of("a", 1, true), of("b", 2, true), of("b", 3, false)], |_| true);
@@ -89,7 +89,7 @@ enum Happens {
     Deleted(usize),
     Gone(usize),
     /// The controller creates a missing pod.
-    Born,
+    Created,
     Ready(usize),
 }
 
@@ -98,7 +98,7 @@ fn happens() -> impl Strategy<Value = Happens> {
         Just(Happens::Asked),
         (0..9usize).prop_map(Happens::Deleted),
         (0..9usize).prop_map(Happens::Gone),
-        Just(Happens::Born),
+        Just(Happens::Created),
         (0..9usize).prop_map(Happens::Ready),
     ]
 }
@@ -109,7 +109,7 @@ struct Story {
     pods: Vec<TargetPod>,
     leaving: BTreeSet<PodUid>,
     replicas: usize,
-    born: usize,
+    created: usize,
 }
 
 impl Story {
@@ -141,11 +141,11 @@ impl Story {
                     self.leaving.remove(&pod.target.uid);
                 }
             }
-            Happens::Born if self.pods.len() < self.replicas => {
-                self.pods.push(pod(self.born, false));
-                self.born += 1;
+            Happens::Created if self.pods.len() < self.replicas => {
+                self.pods.push(pod(self.created, false));
+                self.created += 1;
             }
-            Happens::Born => {}
+            Happens::Created => {}
             Happens::Ready(index) => {
                 let count = self.pods.len().max(1);
                 if let Some(pod) = self.pods.get_mut(index % count) {
@@ -166,7 +166,7 @@ impl Story {
 proptest! {
     /// From any initial state, evictions never push unavailability beyond the limit.
     #[test]
-    fn never_more_are_away_than_allowed(
+    fn max_unavailable_is_never_exceeded(
         begin in proptest::collection::vec(any::<bool>(), 1..9),
         most in 1..4usize,
         story in proptest::collection::vec(happens(), 0..80),
@@ -176,7 +176,7 @@ proptest! {
         let mut crowd = Crowd::default();
         crowd.list(&pods, |_| true);
         crowd.want(&keeper("web"), Some(replicas));
-        let mut story_of = Story { crowd, pods, leaving: BTreeSet::new(), replicas, born: replicas };
+        let mut story_of = Story { crowd, pods, leaving: BTreeSet::new(), replicas, created: replicas };
         for event in story {
             let before = story_of.staying();
             story_of.happen(event, most);

@@ -150,13 +150,13 @@ impl Duty {
         let Some(eviction) = &self.eviction else { return (None, "the Eviction was deleted".to_owned()) };
         let turn = eviction.responder(&self.responder).map(|mine| mine.turn);
         let why = match turn {
-            _ if eviction.conditions.evicted.as_ref().is_some_and(|evicted| evicted.holds) => "the pod has left",
-            Some(Turn::Canceled) => "nobody wants the eviction any more: the pod stays",
-            Some(Turn::Interrupted) => "too long without a sign: the next responder has its turn",
-            Some(Turn::Completed) => "the next one has its turn",
-            Some(Turn::Active) if eviction.is_final() => "the eviction is over",
+            _ if eviction.conditions.evicted.as_ref().is_some_and(|evicted| evicted.holds) => "the pod was evicted",
+            Some(Turn::Canceled) => "the eviction was withdrawn",
+            Some(Turn::Interrupted) => "interrupted after missing the heartbeat deadline",
+            Some(Turn::Completed) => "the responder has completed",
+            Some(Turn::Active) if eviction.is_final() => "the eviction has finished",
             Some(Turn::Active) => return (active(eviction, &self.responder), String::new()),
-            Some(Turn::Inactive) | None => "it is not our turn",
+            Some(Turn::Inactive) | None => "the responder is not active",
         };
         (None, why.to_owned())
     }

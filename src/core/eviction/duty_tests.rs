@@ -46,14 +46,14 @@ fn hear(duty: &mut Duty, second: i64) -> Option<Report> {
 /// A task whose hook has been running since second 0.
 fn working() -> Duty {
     let mut duty = Duty::new(ME, eviction(Turn::Active));
-    assert_eq!(hear(&mut duty, 0).unwrap().message, "begun", "it says so before it begins");
+    assert_eq!(hear(&mut duty, 0).unwrap().message, "begun", "it reports before starting the hook");
     assert_eq!(duty.next(at(0)), Next::Begin { attempt: 1 });
     duty.begun();
     duty
 }
 
 #[test]
-fn a_sign_every_three_minutes_though_nothing_is_new() {
+fn sends_a_heartbeat_every_three_minutes() {
     let mut duty = working();
     assert_eq!(duty.next(at(0)), Next::Wait { until: Some(at(180)) });
     assert_eq!(hear(&mut duty, 179), None);
@@ -63,7 +63,7 @@ fn a_sign_every_three_minutes_though_nothing_is_new() {
 }
 
 #[test]
-fn lines_are_told_at_once_until_they_are_too_many() {
+fn output_lines_are_reported_with_a_rate_limit() {
     let mut duty = working();
     for second in [1, 2] {
         duty.line(&format!("{second} of 9"), at(second));
@@ -76,7 +76,7 @@ fn lines_are_told_at_once_until_they_are_too_many() {
 }
 
 #[test]
-fn a_line_may_say_when_it_will_be_done() {
+fn an_expected_line_sets_the_expected_completion_time() {
     let mut duty = working();
     duty.line("expected: 10m", at(10));
     let report = hear(&mut duty, 10).unwrap();
@@ -89,7 +89,7 @@ fn a_line_may_say_when_it_will_be_done() {
 }
 
 #[test]
-fn the_end_is_told_at_once_and_only_then_is_there_nothing_to_do() {
+fn completion_is_retried_until_it_is_stored() {
     for (ending, message) in [(Ending::Done, "done"), (Ending::Declined, "declined: too big")] {
         let mut duty = working();
         duty.ended(ending, "declined: too big", at(30));
@@ -104,18 +104,18 @@ fn the_end_is_told_at_once_and_only_then_is_there_nothing_to_do() {
 }
 
 #[test]
-fn an_end_that_nobody_heard_for_long_is_told_as_the_present() {
+fn a_delayed_completion_uses_the_current_time() {
     let mut duty = working();
     duty.ended(Ending::Done, "", at(30));
     assert_eq!(hear(&mut duty, 100).unwrap().completed_at, Some(at(100)));
 }
 
 #[test]
-fn what_cannot_be_done_now_is_tried_again_after_longer_and_longer_rests() {
+fn temporary_failures_back_off_exponentially() {
     let mut duty = working();
     let mut now = 0;
     for (attempt, rest) in [(2, 5), (3, 10), (4, 20)] {
-        duty.ended(Ending::Later, "not now", at(now));
+        duty.ended(Ending::Later, "temporary failure", at(now));
         while hear(&mut duty, now).is_some() {}
         assert!(matches!(duty.next(at(now + rest - 1)), Next::Wait { .. }));
         now += rest;
@@ -125,7 +125,7 @@ fn what_cannot_be_done_now_is_tried_again_after_longer_and_longer_rests() {
 }
 
 #[test]
-fn work_stops_when_the_turn_is_over() {
+fn the_hook_stops_when_the_responder_is_no_longer_active() {
     let evicted = || {
         let mut eviction = eviction(Turn::Active);
         let condition = Condition { holds: true, reason: "PodDeleted".into(), message: "".into(), since: at(1) };
@@ -133,14 +133,14 @@ fn work_stops_when_the_turn_is_over() {
         eviction
     };
     for (seen, words) in [
-        (Some(eviction(Turn::Canceled)), "nobody wants"),
-        (Some(eviction(Turn::Interrupted)), "too long"),
-        (Some(evicted()), "has left"),
+        (Some(eviction(Turn::Canceled)), "was withdrawn"),
+        (Some(eviction(Turn::Interrupted)), "heartbeat deadline"),
+        (Some(evicted()), "was evicted"),
         (None, "was deleted"),
     ] {
         let mut duty = working();
         duty.seen(seen);
-        let Next::Stop { why } = duty.next(at(5)) else { panic!("it goes on: {words}") };
+        let Next::Stop { why } = duty.next(at(5)) else { panic!("the hook was not stopped: {words}") };
         assert!(why.contains(words), "{why}");
         duty.stopped();
         assert!(matches!(duty.next(at(5)), Next::Leave { .. }));
@@ -148,7 +148,7 @@ fn work_stops_when_the_turn_is_over() {
 }
 
 #[test]
-fn another_process_begins_again_and_takes_no_sign_back() {
+fn a_new_process_restarts_without_decreasing_the_heartbeat() {
     let mut seen = eviction(Turn::Active);
     seen.responders[0].heartbeat_at = Some(at(100));
     assert!(is_our_turn(&seen, ME));

@@ -32,7 +32,7 @@ mod tests {
     #[case::one_to_spare(1, 0, 1, false)]
     #[case::two_of_it_leave(1, 0, 2, true)]
     #[case::the_last_one_was_used(6, 6, 1, true)]
-    fn a_job_ends_with_one_failure_too_many(
+    fn a_job_fails_when_it_exceeds_its_backoff_limit(
         #[case] bears: i64,
         #[case] failed: i64,
         #[case] pods: i64,
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn each_index_bears_for_itself() {
+    fn an_indexed_job_has_a_limit_per_index() {
         assert!(!JobView { bears: 1, by_index: true, ..JobView::default() }.ends_without(5));
         assert!(JobView { by_index: true, ..JobView::default() }.ends_without(5));
     }

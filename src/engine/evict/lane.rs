@@ -109,7 +109,7 @@ impl Lane {
     pub(super) fn result(&self, namespace: &str, mode: Mode) -> PodResult {
         let fate = match &self.case.wish {
             Wish::Over(fate) => fate.clone(),
-            Wish::Queued | Wish::Leave => Fate::Stays { message: "it was not its turn yet".to_owned() },
+            Wish::Queued | Wish::Leave => Fate::Stays { message: "its eviction had not started".to_owned() },
             // No request was created.
             Wish::Stay { why, .. } if self.last.is_none() => Fate::Stays { message: why.clone() },
             Wish::Stay { .. } => {
@@ -118,7 +118,9 @@ impl Lane {
                     Mode::Api => String::new(),
                     Mode::Request | Mode::Drive => format!(": kubectl delete evictionrequest {request} -n {namespace}"),
                 };
-                Fate::Stays { message: format!("the withdrawal was not confirmed, the pod may still go{withdraw}") }
+                Fate::Stays {
+                    message: format!("the withdrawal was not confirmed, the pod may still be evicted{withdraw}"),
+                }
             }
         };
         let (name, uid) = (self.case.target.name.clone(), self.case.target.uid.clone());

@@ -210,7 +210,8 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             return false;
         }
         // An evicted pod counts as unavailable even if the availability tracker has not seen that yet.
-        let is_unavailable = |uid: &PodUid, lane: &Lane| lane.case.is_leaving() || lane.has_left() && self.crowd.is_ready(uid);
+        let is_unavailable =
+            |uid: &PodUid, lane: &Lane| lane.case.is_leaving() || lane.has_left() && self.crowd.is_ready(uid);
         let leaving = self.lanes.iter().filter(|(uid, lane)| is_unavailable(uid, lane)).map(|(uid, _)| uid);
         let (mut away, mut has_begun, now) = (self.crowd.away(leaving), false, self.by.clock.now());
         let is_queued = |uid: &&PodUid| self.lanes.get(uid).is_some_and(|lane| lane.case.wish == Wish::Queued);
@@ -406,7 +407,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             self.forbidden_since.get_or_insert(self.by.clock.now());
         }
         if !std::mem::replace(&mut self.is_blind, true) {
-            self.notice(Level::Warning, format!("cannot see what happens: {reason}"));
+            self.notice(Level::Warning, format!("watch failed: {reason}"));
         }
     }
 
@@ -417,7 +418,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             lane.case = lane.case.clone().follow();
             lane.stale = true;
         }
-        let message = format!("{other} moves the evictions on now");
+        let message = format!("{other} is now driving the evictions");
         self.tell(&Event::Mode { mode: Mode::Request, message });
     }
 
@@ -427,7 +428,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         if self.intention.mode != Mode::Request || neglected.is_none_or(|since| elapsed(since, now) < PATIENCE) {
             return;
         }
-        let silence = "no eviction controller answers";
+        let silence = "no eviction controller responds";
         match self.intention.fallback.clone() {
             Ok(()) => {
                 self.intention.mode = Mode::Drive;
@@ -437,7 +438,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
                     lane.case = lane.case.clone().wait_again(&seen).drive(&seen);
                     (lane.stale, lane.neglected_since) = (true, None);
                 }
-                let message = format!("{silence}: this process does their work now");
+                let message = format!("{silence}: switching to drive mode");
                 self.tell(&Event::Mode { mode: Mode::Drive, message });
             }
             Err(reason) if self.stopped.is_none() => {

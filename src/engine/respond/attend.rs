@@ -117,7 +117,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
                     if ends == Closing::Stopping || (ends == Closing::Finishing && is_quiet) {
                         if running.is_some() {
                             self.stop(running.take()).await;
-                            self.say(DutyState::Stopped, "this process ends; the turn is still ours");
+                            self.say(DutyState::Stopped, "shutting down; the responder is still active");
                         }
                         return Some(state);
                     }
@@ -233,12 +233,12 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Post<'_, A, L, H> {
                 duty.seen(None);
                 return;
             }
-            Written::Taken { message } => format!("somebody else reports as {}: {message}", self.by.name),
+            Written::Taken { message } => format!("another field manager reports as {}: {message}", self.by.name),
             Written::Stale { message } | Written::Refused { message, .. } | Written::Lost { message } => message,
-            Written::Request(_) | Written::Evicted(_) => "the answer makes no sense".to_owned(),
+            Written::Request(_) | Written::Evicted(_) => "unexpected response".to_owned(),
         };
         duty.unheard(now);
-        self.warn(&format!("the report did not get through: {trouble}"));
+        self.warn(&format!("cannot update the responder status: {trouble}"));
     }
 
     fn say(&self, state: DutyState, message: &str) {

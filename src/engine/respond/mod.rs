@@ -125,7 +125,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
             }
             // The watch keeps retrying, so warn once per reason.
             Change::Blind { reason, .. } if last_error.as_ref() != Some(&reason) => {
-                let message = format!("cannot see the Evictions: {reason}");
+                let message = format!("cannot watch Evictions: {reason}");
                 tell(self.clock.now(), &Event::Notice { level: Level::Warning, message });
                 *last_error = Some(reason);
             }

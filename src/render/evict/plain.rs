@@ -63,7 +63,7 @@ pub fn notice(event: &Event) -> Option<String> {
         }
         Event::Notice { message, .. } => Some(message.clone()),
         Event::Result(result) => match &result.stopped {
-            Some(Stop::Refused { message }) => Some(format!("an eviction was given up: {message}")),
+            Some(Stop::Refused { message }) => Some(format!("an eviction failed: {message}")),
             Some(Stop::Interrupted { .. } | Stop::TimedOut) | None => None,
         },
         Event::Started(_) | Event::Pod(_) | Event::Mode { .. } => None,
@@ -82,7 +82,7 @@ fn sentence(pod: &PodEvent) -> String {
 /// The active responder's status, without the message that `sentence` already shows.
 fn waited_for(pod: &PodEvent, now: Timestamp) -> String {
     if let Some((name, since)) = wording::unanswered(pod) {
-        return format!("nobody has answered as {} for {}", text::clean(name), text::age_at(since, now));
+        return format!("no response from {} for {}", text::clean(name), text::age_at(since, now));
     }
     let active = pod.responders.iter().find(|responder| responder.turn == Turn::Active);
     active.map_or(String::new(), |active| {

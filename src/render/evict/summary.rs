@@ -52,13 +52,13 @@ impl Summary {
             let responder_note = self
                 .unanswered
                 .get(&pod.uid)
-                .map(|(name, since)| format!("nobody answered as {name} for {}", text::age_at(*since, at)));
+                .map(|(name, since)| format!("no response from {name} for {}", text::age_at(*since, at)));
             let blocker = self.blockers.get(&pod.uid).or(responder_note.as_ref());
             lines.push(self::pod(if index == 0 { "pods" } else { "" }, pod, blocker));
         }
         if result.pods.len() > NAMED {
             let more = result.pods.len() - NAMED;
-            lines.push(field("", format!("{} {more} more: -o json names all", text::ELLIPSIS)));
+            lines.push(field("", format!("{} {more} more: -o json lists all", text::ELLIPSIS)));
         }
         lines.extend(self.next(result));
         lines.iter().fold(String::new(), |mut out, line| {

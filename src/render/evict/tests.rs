@@ -69,7 +69,7 @@ fn story() -> Vec<(Timestamp, Event)> {
             ..BudgetView::default()
         }],
     });
-    let silence = "no eviction controller answers: this process does their work now".to_owned();
+    let silence = "no eviction controller responds: switching to drive mode".to_owned();
     let pods = [("db-0", Fate::Evicted), ("web-1", Fate::Stays { message: "the eviction was withdrawn".to_owned() })];
     let result = EvictResult {
         outcome: Outcome::PartlyEvicted,
@@ -92,7 +92,7 @@ fn story() -> Vec<(Timestamp, Event)> {
 }
 
 #[test]
-fn the_tree_shows_who_is_at_work_and_what_stands_in_the_way() {
+fn the_tree_shows_active_responders_and_blockers() {
     let mut tree = Tree::default();
     story().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
     insta::assert_snapshot!("tree", tree.lines(140, 20, at(90), false).join("\n"));
@@ -101,7 +101,7 @@ fn the_tree_shows_who_is_at_work_and_what_stands_in_the_way() {
 }
 
 #[test]
-fn a_row_keeps_its_place_whatever_becomes_of_its_pod() {
+fn rows_keep_their_order_when_states_change() {
     let mut tree = Tree::default();
     story().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
     let names = |tree: &Tree, height| {
@@ -118,7 +118,7 @@ fn a_row_keeps_its_place_whatever_becomes_of_its_pod() {
 }
 
 #[test]
-fn plain_lines_tell_changes_and_then_what_is_waited_for() {
+fn the_log_shows_changes_and_long_waits() {
     let paper = Paper::default();
     let mut plain = Plain::new(Sink::new(Box::new(paper.clone())));
     for (at, event) in story() {
@@ -129,7 +129,7 @@ fn plain_lines_tell_changes_and_then_what_is_waited_for() {
 }
 
 #[test]
-fn the_summary_says_what_became_of_each_pod() {
+fn the_summary_shows_each_pods_outcome() {
     let paper = Paper::default();
     let mut summary = Summary::new(Sink::new(Box::new(paper.clone())), false);
     for (at, event) in &story() {
@@ -140,7 +140,7 @@ fn the_summary_says_what_became_of_each_pod() {
 
 /// Two PDBs always block an eviction, whatever their status.
 #[test]
-fn two_budgets_are_named_as_what_they_are() {
+fn multiple_budgets_are_reported_as_the_blocker() {
     let budget = |name: &str| BudgetView {
         name: name.to_owned(),
         healthy: 3,
@@ -157,13 +157,13 @@ fn two_budgets_are_named_as_what_they_are() {
         message: "This pod has more than one PodDisruptionBudget".to_owned(),
         budgets: vec![budget("a"), budget("b")],
     };
-    let words = "more than one PodDisruptionBudget covers it, which no eviction gets past: a, b";
+    let words = "cannot evict a pod with more than one PodDisruptionBudget: a, b";
     assert_eq!(super::wording::blocker(&blocked), words);
     assert_eq!(super::wording::short_blocker(&blocked), words);
 }
 
 #[test]
-fn a_responder_that_nobody_runs_is_told_of() {
+fn an_unresponsive_responder_is_reported() {
     let started = Started {
         context: None,
         namespace: "shop".to_owned(),

@@ -42,8 +42,8 @@ pub(super) const fn turn(turn: Turn, is_next: bool) -> (&'static str, Paint, &'s
 
 pub(super) const fn mode(mode: Mode) -> &'static str {
     match mode {
-        Mode::Request => "the cluster's controllers move it on",
-        Mode::Drive => "this process moves it on",
+        Mode::Request => "driven by the cluster's controllers",
+        Mode::Drive => "driven by kapr",
         Mode::Api => "through the eviction subresource",
     }
 }
@@ -94,7 +94,7 @@ fn explain(blocked: &Blocked, words: impl Fn(&BudgetView) -> String) -> String {
     // Multiple PDBs block a pod however many pods are healthy.
     if let [_, _, ..] = &*blocked.budgets {
         let names = blocked.budgets.iter().map(|budget| text::clean(&budget.name)).collect::<Vec<_>>().join(", ");
-        return format!("more than one PodDisruptionBudget covers it, which no eviction gets past: {names}");
+        return format!("cannot evict a pod with more than one PodDisruptionBudget: {names}");
     }
     let tight = blocked.budgets.iter().filter(|budget| budget.allowed <= 0).map(words).collect::<Vec<_>>();
     if tight.is_empty() { text::clean(&blocked.message).into_owned() } else { tight.join("; ") }
@@ -145,11 +145,11 @@ pub(super) fn report(responder: &ResponderView, now: Timestamp, max_width: usize
     let Some(last) = responder.last_sign() else { return progress };
     let sign = match asked_in_vain(responder).map(|since| now.duration_since(since)) {
         Some(silence) if silence >= PATIENCE => {
-            progress = format!("nobody has answered for {}", text::age(silence));
-            format!("the next one's turn in {}", text::age(after(last, LONGEST_SILENCE).duration_since(now)))
+            progress = format!("no response for {}", text::age(silence));
+            format!("times out in {}", text::age(after(last, LONGEST_SILENCE).duration_since(now)))
         }
-        Some(_) => format!("asked {} ago", text::age_at(last, now)),
-        None => format!("heard from {} ago", text::age_at(last, now)),
+        Some(_) => format!("started {} ago", text::age_at(last, now)),
+        None => format!("heartbeat {} ago", text::age_at(last, now)),
     };
     if progress.is_empty() {
         return sign;

@@ -1,4 +1,4 @@
-//! What `evict` says before pods leave, on the embedded cluster.
+//! Warnings and prompts of `evict`, tested against the sandbox.
 
 use std::time::Duration;
 
@@ -22,11 +22,11 @@ async fn settled(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn successors_that_lose_the_validated_values_are_told_of() {
+async fn warns_if_replacement_pods_lose_the_validated_values() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
-    run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web succeeded or is at work"]);
+    run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web is active or has succeeded"]);
     assert_eq!(run(VALIDATED).code, Some(0));
 
     let lost = "The template of deployment/web has app: requests.memory 64Mi: the successors lose the validated values of run 1. \
@@ -35,7 +35,7 @@ async fn successors_that_lose_the_validated_values_are_told_of() {
     assert!(planned.stderr.contains(&format!("Warning: {lost}\n")), "{planned:?}");
     run(&["evict", "deploy/web"]).refused(2, &["Evict 3 pods of deployment/web in namespace shop", lost]);
 
-    // None is off target, and nobody is asked about nothing.
+    // No pod is off target, so there is no prompt.
     assert_eq!(run(&["evict", "deploy/web", "--off-target"]).stderr, "no pod to evict\n");
     let view = cluster.sandbox.view();
     let first = format!("pod/{}", view.list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap());
@@ -49,11 +49,11 @@ async fn successors_that_lose_the_validated_values_are_told_of() {
     run(&["evict", "deploy/web", "--off-target", "--yes"]).refused(
         7,
         &[
-            "has app: requests.memory 64Mi: the successors would be off target again",
+            "has app: requests.memory 64Mi: replacement pods would also be off target",
             "kubectl kapr export deployment/web -n shop",
         ],
     );
-    // The template has the values now, and a paused Deployment makes its pods from the one before.
+    // The template now has the values, but a paused Deployment still creates pods from the old one.
     let patch = r#"{"spec":{"paused":true,"template":{"spec":{"containers":[{"name":"app","resources":{"requests":{"memory":"80Mi"}}}]}}}}"#;
     let (path, merge) = ("/apis/apps/v1/namespaces/shop/deployments/web", "application/strategic-merge-patch+json");
     cluster.sandbox.request("PATCH", path, merge, patch.into()).await.unwrap();
@@ -66,7 +66,7 @@ async fn successors_that_lose_the_validated_values_are_told_of() {
     );
 
     assert_eq!(run(&["rollback", "deploy/web", "--yes"]).code, Some(0));
-    run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web succeeded or is at work"]);
+    run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web is active or has succeeded"]);
     let planned = run(&["evict", "deploy/web", "--dry-run=client"]);
     assert!(!planned.stderr.contains("Warning"), "{planned:?}");
 }
@@ -80,7 +80,7 @@ spec:
   containers: [{name: app, image: kapr.test/busybox:1}]
 ";
 
-/// Asks for an eviction that nobody moves on, and dies.
+/// Starts an eviction that no controller processes, then kills kapr.
 async fn killed(desk: &Desk, cluster: &Cluster, what: &str, requests: usize) {
     let mut child = desk.command(&["evict", what, "-n", "shop", "--mode=request", "--yes"]).spawn().unwrap();
     let asked = cluster
@@ -91,7 +91,7 @@ async fn killed(desk: &Desk, cluster: &Cluster, what: &str, requests: usize) {
     child.wait().unwrap();
 }
 
-/// Deletes the pods that somebody wants to leave, and waits until they are gone.
+/// Deletes the target pods of all eviction requests and waits until they are gone.
 async fn remove_wanted(cluster: &Cluster) {
     let view = cluster.sandbox.view();
     let wanted = |request: &&serde_json::Value| request["spec"]["target"]["pod"]["uid"].as_str().unwrap().to_owned();
@@ -109,7 +109,7 @@ async fn remove_wanted(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_dead_processes_asked_for_goes_away_and_a_pod_of_the_same_name_is_another_one() {
+async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
     let desk = Desk::new();
     let cluster =
         Cluster::with(&desk, |web| web.replace("    spec:\n", "    spec:\n      terminationGracePeriodSeconds: 1\n"))
@@ -127,22 +127,22 @@ async fn what_dead_processes_asked_for_goes_away_and_a_pod_of_the_same_name_is_a
     cluster.sandbox.apply_yaml(DB).await.unwrap();
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), running).await.is_ok());
 
-    // Once more it is asked for the pod that has left; today's is another one until that is said.
+    // The first run resumes the old pod's eviction. Only the second evicts the new pod.
     let evict = || desk.run(&["evict", "pod/db-0", "-n", "shop", "--mode=drive", "--yes"]);
     let resumed = evict();
     assert_eq!(resumed.code, Some(0), "{resumed:?}");
-    assert!(resumed.stderr.contains("the pod db-0 of the interrupted eviction has left"), "{resumed:?}");
-    assert!(running(&cluster.sandbox.view()), "today's pod stays");
+    assert!(resumed.stderr.contains("the pod db-0 of the interrupted eviction is gone"), "{resumed:?}");
+    assert!(running(&cluster.sandbox.view()), "the new pod is not evicted");
     let ended = evict();
     assert_eq!(ended.code, Some(0), "{ended:?}");
     let view = cluster.sandbox.view();
-    assert!(view.list("pods", "shop").iter().all(|pod| pod["metadata"]["name"] != "db-0"), "today's pod has left");
+    assert!(view.list("pods", "shop").iter().all(|pod| pod["metadata"]["name"] != "db-0"), "the new pod was evicted");
     assert_eq!(view.list("evictionrequests", "shop"), Vec::<&serde_json::Value>::new());
 }
 
-/// What is refused before anything begins ends with a line that has the exit code, too.
+/// A command that fails before it starts still prints a final JSON line with the exit code.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_always_gets_a_last_line() {
+async fn json_output_always_ends_with_an_exit_code() {
     let desk = Desk::new();
     let _cluster = Cluster::start(&desk).await;
     for (args, code) in [
@@ -167,10 +167,10 @@ metadata: {name: web, namespace: shop}
 spec: {RULE, selector: {matchLabels: {app: web}}}
 ";
 
-/// A budget with this rule, once it was counted.
+/// Replaces the PDB with one that has this rule, and waits for its status.
 async fn budget(cluster: &Cluster, rule: &str) {
     let path = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web";
-    // There is none at first.
+    // Not found on the first call.
     let _ = cluster.sandbox.request("DELETE", path, "application/json", "{}".into()).await;
     cluster.sandbox.apply_yaml(&BUDGET.replace("RULE", rule)).await.unwrap();
     let counted = |view: &kapr::sandbox::View| {
@@ -182,17 +182,17 @@ async fn budget(cluster: &Cluster, rule: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_budget_that_can_never_let_anybody_leave_is_told_of_with_what_would_help() {
+async fn warns_about_a_budget_that_never_allows_an_eviction() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
-    let never = "PodDisruptionBudget web can never let a pod leave (it needs 3 healthy of 3): web-";
-    for (rule, way_out) in [
-        ("minAvailable: 3", "With one replica more it could."),
-        ("maxUnavailable: 0", "With maxUnavailable: 1 it could."),
-        ("minAvailable: 100%", "With maxUnavailable: 1 it could."),
+    let never = "PodDisruptionBudget web can never allow an eviction (it needs 3 healthy of 3): web-";
+    for (rule, remedy) in [
+        ("minAvailable: 3", "Add a replica."),
+        ("maxUnavailable: 0", "Use maxUnavailable: 1 instead."),
+        ("minAvailable: 100%", "Use maxUnavailable: 1 instead."),
     ] {
         budget(&cluster, rule).await;
-        desk.run(&["evict", "deploy/web", "-n", "shop"]).refused(2, &[never, way_out]);
+        desk.run(&["evict", "deploy/web", "-n", "shop"]).refused(2, &[never, remedy]);
         let planned = desk.run(&["evict", "deploy/web", "-n", "shop", "--dry-run=client"]);
         assert!(planned.stderr.contains(&format!("Warning: {never}")), "{planned:?}");
     }
@@ -238,7 +238,7 @@ spec:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_come_back_is_named_before_it_goes() {
+async fn warns_about_empty_dirs_bare_pods_and_jobs() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     cluster.sandbox.apply_yaml(SCRATCH).await.unwrap();
@@ -254,16 +254,16 @@ async fn what_does_not_come_back_is_named_before_it_goes() {
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), running).await.is_ok());
     let said = [
         "The data in emptyDir volumes is lost: notebook-amy.",
-        "Nobody makes these pods again: notebook-amy.",
-        "job/import ends as failed (backoffLimit 0): import-",
-        "PodDisruptionBudget agent lets no pod leave (daemonsets.apps does not implement the scale subresource): agent-",
-        "With a number as minAvailable it could.",
+        "These pods have no controller and will not be recreated: notebook-amy.",
+        "job/import will fail (backoffLimit 0): import-",
+        "PodDisruptionBudget agent allows no disruptions (daemonsets.apps does not implement the scale subresource): agent-",
+        "Set minAvailable to an integer.",
     ];
     desk.run(&["evict", "-l", "team=search", "-n", "shop"]).refused(2, &said);
     let planned = desk.run(&["evict", "-l", "team=search", "-n", "shop", "--dry-run=server"]);
     assert!(said.iter().all(|words| planned.stderr.contains(words)), "{planned:?}");
 
-    // In place nothing is lost.
+    // An in-place resize does not fail the Job.
     let set = "--set=app=limits.memory=96Mi";
     let resized = desk.run(&["rollout", "job/import", "-n", "shop", set, "--yes", "--min-ready=0s", "--pause=0s"]);
     assert_eq!(resized.code, Some(0), "{resized:?}");
@@ -283,9 +283,9 @@ async fn what_does_not_come_back_is_named_before_it_goes() {
 
     let evicted = desk.run(&["evict", "job/import", "-n", "shop", "--yes"]);
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
-    assert!(evicted.stderr.contains("Warning: job/import ends as failed"), "{evicted:?}");
+    assert!(evicted.stderr.contains("Warning: job/import will fail"), "{evicted:?}");
     let failed = |view: &kapr::sandbox::View| {
         view.get("jobs", "shop", "import").is_some_and(|job| job["status"]["conditions"][0]["type"] == "Failed")
     };
-    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), failed).await.is_ok(), "and so it does");
+    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), failed).await.is_ok(), "the Job fails");
 }

@@ -1,4 +1,4 @@
-//! The cluster a case runs on: a namespace of its own, helpers to make pods and to wait. May not: assert anything.
+//! The contract test fixture: a namespace per case, and helpers to create pods and wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, WatchEvent, W
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::{Value, json};
 
-/// How long anything may take on either cluster.
+/// Timeout for any wait.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
 pub struct Cluster {
@@ -21,7 +21,7 @@ pub struct Cluster {
     pub minor: u32,
     /// The cluster's time.
     pub clock: Arc<dyn Clock>,
-    /// Only where the sandbox is the cluster.
+    /// Set when the case runs on the sandbox.
     pub sandbox: Option<Sandbox>,
 }
 
@@ -48,7 +48,7 @@ pub async fn on_real(version: Version, case: &str, run: impl AsyncFnOnce(&Cluste
     let cluster = Cluster::open(client, case, Arc::new(SystemClock::default()), None).await;
     assert_eq!(cluster.minor, version.minor, "KAPR_TEST_KUBECONFIG names a cluster of another version");
     let outcome = std::panic::AssertUnwindSafe(run(&cluster)).catch_unwind().await;
-    // Also after a failure: what a case leaves behind takes room from the others.
+    // Clean up after a failure too, because leftover pods use capacity that other cases need.
     let namespaces: Api<Namespace> = Api::all(cluster.client.clone());
     let now = DeleteParams::background();
     namespaces.delete(&cluster.namespace, &now).await.expect("the namespace is deleted");
@@ -99,7 +99,7 @@ impl Cluster {
         self.wait(&name, ready).await
     }
 
-    /// Creates any object of this namespace.
+    /// Creates an object in this namespace.
     pub async fn create(&self, object: Value) -> Result<Value, Refusal> {
         let path = self.collection(&object);
         self.send("POST", &path, "application/json", &object).await
@@ -117,7 +117,7 @@ impl Cluster {
         format!("/api/v1/namespaces/{}/pods/{rest}", self.namespace)
     }
 
-    /// One request; a refusal is taken apart.
+    /// Sends one request and parses an error response.
     pub async fn send(&self, method: &str, path: &str, content_type: &str, body: &Value) -> Result<Value, Refusal> {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         self.send_bytes(method, path, content_type, body).await
@@ -148,34 +148,34 @@ impl Cluster {
         serde_json::to_value(self.pods().get(name).await.expect("the pod is there")).expect("JSON")
     }
 
-    /// Waits until a pod is as wished.
-    pub async fn wait(&self, name: &str, wish: impl Fn(&Value) -> bool) -> Value {
-        let (found, _) = self.follow(name, "0", wish).await;
+    /// Waits until a pod satisfies the predicate.
+    pub async fn wait(&self, name: &str, predicate: impl Fn(&Value) -> bool) -> Value {
+        let (found, _) = self.follow(name, "0", predicate).await;
         found
     }
 
-    /// Watches a pod from a version until it is as wished: the last state and every state on the way.
-    pub async fn follow(&self, name: &str, version: &str, wish: impl Fn(&Value) -> bool) -> (Value, Vec<Value>) {
+    /// Watches a pod from `version` until it satisfies the predicate. Returns the final state and all observed states.
+    pub async fn follow(&self, name: &str, version: &str, predicate: impl Fn(&Value) -> bool) -> (Value, Vec<Value>) {
         let seen = std::sync::Mutex::new(Vec::new());
-        let look = async {
+        let wait = async {
             let params = WatchParams::default().fields(&format!("metadata.name={name}")).timeout(280);
             let mut stream = self.pods().watch(&params, version).await.expect("a watch").boxed();
             while let Some(event) = stream.try_next().await.expect("a watch event") {
                 let (WatchEvent::Added(pod) | WatchEvent::Modified(pod)) = event else { continue };
                 let pod = serde_json::to_value(pod).expect("JSON");
                 seen.lock().expect("a lock").push(pod.clone());
-                if wish(&pod) {
+                if predicate(&pod) {
                     return pod;
                 }
             }
             panic!("the watch of {name} ended");
         };
-        let found = tokio::time::timeout(PATIENCE, look).await;
+        let found = tokio::time::timeout(PATIENCE, wait).await;
         let seen = seen.into_inner().expect("a lock");
         match found {
             Ok(pod) => (pod, seen),
             Err(tokio::time::error::Elapsed { .. }) => {
-                panic!("{name} did not become as wished; last: {:#}", seen.last().unwrap_or(&Value::Null))
+                panic!("{name} did not reach the expected state; last: {:#}", seen.last().unwrap_or(&Value::Null))
             }
         }
     }
@@ -187,7 +187,7 @@ impl Cluster {
     }
 }
 
-/// A refusal, taken apart.
+/// An API error response.
 #[derive(Debug)]
 pub struct Refusal {
     pub code: u16,
@@ -207,13 +207,13 @@ impl Refusal {
         self.status["details"]["causes"][0]["reason"].as_str().unwrap_or_default()
     }
 
-    /// Code, reason and message at once; `NS` in the message stands for the namespace.
+    /// The code, reason and message.
     pub fn all(&self) -> (u16, &str, &str) {
         (self.code, self.reason(), self.message())
     }
 }
 
-/// A pod that ends quickly when asked to, with one container `app`.
+/// A pod with one container, `app`, that terminates quickly.
 pub fn pod(name: &str, resources: Value) -> Value {
     json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": "contract"}},
@@ -260,7 +260,7 @@ pub fn actual_cpu(pod: &Value) -> &str {
     app_status(pod)["resources"]["requests"]["cpu"].as_str().unwrap_or_default()
 }
 
-/// Whether a resize to this CPU request is over.
+/// Whether a resize to this CPU request has completed.
 pub fn applied(pod: &Value, cpu: &str) -> bool {
     actual_cpu(pod) == cpu
         && condition(pod, "PodResizeInProgress").is_none()

@@ -1,4 +1,4 @@
-//! `pods/NAME/eviction` and budgets.
+//! The eviction subresource and PDBs.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ async fn budget(cluster: &Cluster, min: usize, allowed: u64) {
         "spec": {"minAvailable": min, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
     let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/p", cluster.namespace);
-    let look = async {
+    let wait = async {
         loop {
             let p = cluster.send("GET", &path, "application/json", &Value::Null).await.expect("it is there");
             if p["status"]["observedGeneration"] == 1 && p["status"]["disruptionsAllowed"] == allowed {
@@ -18,7 +18,7 @@ async fn budget(cluster: &Cluster, min: usize, allowed: u64) {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(super::cluster::PATIENCE, look).await.expect("in time");
+    tokio::time::timeout(super::cluster::PATIENCE, wait).await.expect("in time");
 }
 
 async fn evict(cluster: &Cluster, name: &str, options: Value) -> Result<Value, Refusal> {
@@ -50,11 +50,11 @@ pub async fn budget_counts_down(cluster: &Cluster) {
 pub async fn uid_precondition(cluster: &Cluster) {
     let pod = cluster.pod("a", burstable()).await;
     let other = "00000000-0000-0000-0000-000000000000";
-    let refusal = evict(cluster, "a", json!({"preconditions": {"uid": other}})).await.expect_err("another was meant");
+    let refusal = evict(cluster, "a", json!({"preconditions": {"uid": other}})).await.expect_err("the UID differs");
     assert_eq!((refusal.code, refusal.reason()), (409, "Conflict"));
     assert!(refusal.message().contains("the UID in the precondition"), "{refusal:?}");
     let answer = evict(cluster, "a", json!({"preconditions": {"uid": pod["metadata"]["uid"]}})).await;
-    let answer = answer.expect("the right one");
+    let answer = answer.expect("the UID matches");
     assert_eq!(
         (&answer["kind"], &answer["status"], &answer["code"]),
         (&json!("Status"), &json!("Success"), &json!(201))

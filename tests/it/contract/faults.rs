@@ -1,11 +1,11 @@
-//! What goes wrong after a resize was accepted, and how it is cured.
+//! Failures after an accepted resize, and expired watches.
 
 use kube::api::{WatchEvent, WatchParams};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, app_status, applied, condition, pod, to, version};
 
-pub async fn below_usage_and_the_cure(cluster: &Cluster) {
+pub async fn memory_limit_below_usage(cluster: &Cluster) {
     let resources = json!({"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "100Mi"}});
     let mut new = pod("a", resources);
     new["metadata"]["annotations"] = json!({"sandbox.kapr.dev/memory-usage": "50Mi"});
@@ -21,24 +21,25 @@ pub async fn below_usage_and_the_cure(cluster: &Cluster) {
     assert_eq!(progress["reason"], "Error");
     let words = progress["message"].as_str().expect("a message");
     let container = "attempting to set container \"app\" memory limit (33554432) below current usage (";
-    // Either kubelet names the pod's limit too, or not, depending on how old its numbers for the pod are.
+    // The kubelet may also mention the pod-level limit, depending on the age of its stats.
     let both = "[attempting to set pod memory limit (33554432) below current usage (";
-    let rest = words.strip_prefix("cannot decrease memory limits: ").expect("the usual words");
+    let rest = words.strip_prefix("cannot decrease memory limits: ").expect("the expected prefix");
     assert!(rest.starts_with(container) || (rest.starts_with(both) && rest.contains(container)), "{words}");
     assert_eq!(app_status(&pod)["resources"]["limits"]["memory"], "100Mi", "the old limit stays");
     assert_eq!(pod["status"]["observedGeneration"], pod["metadata"]["generation"]);
-    let back = cluster.resize("a", &to(json!({"limits": {"memory": "100Mi"}}))).await.expect("taken back");
+    let back = cluster.resize("a", &to(json!({"limits": {"memory": "100Mi"}}))).await.expect("the resize is reverted");
     let generation = &back["metadata"]["generation"];
     let done = |p: &Value| p["status"]["observedGeneration"] == *generation && applied(p, "10m");
     let (pod, _) = cluster.follow("a", version(&back), done).await;
     assert_eq!(app_status(&pod)["restartCount"], 0);
 }
 
-/// Asks for less memory than is in use. The kubelet's numbers are some seconds old: while it has not seen the usage it
-/// does what is asked, which is then taken back and tried again.
+/// Lowers the memory limit below usage. The kubelet's stats lag by seconds, so it may apply the limit; in that case
+/// revert and retry.
 async fn lower_until_refused(cluster: &Cluster) -> (Value, Vec<Value>) {
     for _ in 0..10 {
-        let answer = cluster.resize("a", &to(json!({"limits": {"memory": "32Mi"}}))).await.expect("it is taken");
+        let answer =
+            cluster.resize("a", &to(json!({"limits": {"memory": "32Mi"}}))).await.expect("the resize is accepted");
         let refused = |p: &Value| {
             let message = condition(p, "PodResizeInProgress").map_or("", |c| c["message"].as_str().unwrap_or(""));
             message.contains("below current usage")
@@ -48,7 +49,8 @@ async fn lower_until_refused(cluster: &Cluster) -> (Value, Vec<Value>) {
         if refused(&pod) {
             return (pod, seen);
         }
-        let back = cluster.resize("a", &to(json!({"limits": {"memory": "100Mi"}}))).await.expect("taken back");
+        let back =
+            cluster.resize("a", &to(json!({"limits": {"memory": "100Mi"}}))).await.expect("the resize is reverted");
         let whole = |p: &Value| app_status(p)["resources"]["limits"]["memory"] == "100Mi" && applied(p, "10m");
         cluster.follow("a", version(&back), whole).await;
     }

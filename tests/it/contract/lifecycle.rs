@@ -1,5 +1,5 @@
-//! The lifecycle API (`lifecycle.k8s.io`) as 1.37 serves it with its feature gate on: what a status may become, who owns
-//! what, and the words of each refusal. No case needs a pod: the server compares an Eviction with no pod.
+//! The lifecycle API (`lifecycle.k8s.io`) as 1.37 serves it with the feature gate on: status validation, field
+//! ownership and error messages. The server does not check that an Eviction's target pod exists.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ pub fn path(cluster: &Cluster, rest: &str) -> String {
     format!("{GROUP}/namespaces/{}/{rest}", cluster.namespace)
 }
 
-/// Now and a number of seconds, as the API writes it.
+/// The current time plus `seconds`, in API format.
 fn time(seconds: i64) -> String {
     let at = Timestamp::now() + SignedDuration::from_secs(seconds);
     Timestamp::from_second(at.as_second()).expect("a time").to_string()
@@ -30,7 +30,7 @@ pub fn named(kind: &str, name: &str, mut rest: Value) -> Value {
     rest
 }
 
-/// Applies a part of an Eviction (`e`, or `e/status`) under a manager's name.
+/// Applies to an Eviction (`e`) or its status (`e/status`) as `manager`.
 pub async fn apply(cluster: &Cluster, rest: &str, manager: &str, body: Value) -> Result<Value, Refusal> {
     let name = rest.split('/').next().unwrap_or(rest);
     let path = path(cluster, &format!("evictions/{rest}?fieldManager={manager}"));
@@ -46,7 +46,7 @@ fn conditions(failed: &str, reason: &str) -> Value {
     json!([condition("Failed", failed), condition("TargetEvicted", "False")])
 }
 
-/// The whole status as the driver of an eviction writes it.
+/// The complete status that a driver writes.
 fn status(states: [&str; 3], started: [Option<&str>; 3], failed: &str) -> Value {
     let targets: Vec<Value> = [(A, 1001), (B, 1000), (LAST, 100)]
         .iter()
@@ -69,7 +69,7 @@ pub fn report(name: &str, mut fields: Value) -> Value {
     json!({"status": {"responders": [fields]}})
 }
 
-/// An Eviction whose first responder is active since the time that is answered.
+/// Creates an Eviction with its first responder active, and returns the start time.
 async fn begun(cluster: &Cluster) -> String {
     apply(cluster, "e", "driver", json!({"spec": target()})).await.expect("an Eviction");
     let start = time(0);
@@ -197,15 +197,15 @@ pub async fn reports_of_a_responder(cluster: &Cluster) {
     let said = &said.expect("a report")["status"]["responders"][0];
     assert_eq!((&said["message"], &said["startTime"]), (&json!("half"), &json!(start)));
     refused(say(A, json!({"message": "half"})).await, 422, "heartbeatTime: Required value: is required once set");
-    let less = say(A, json!({"heartbeatTime": now})).await.expect("what is no longer sent goes");
+    let less = say(A, json!({"heartbeatTime": now})).await.expect("omitted fields are removed");
     assert_eq!(less["status"]["responders"][0], json!({"name": A, "startTime": start, "heartbeatTime": now}));
     let done = say(A, json!({"heartbeatTime": now, "completionTime": now})).await.expect("the end");
-    assert_eq!(done["status"]["targetResponders"][0]["state"], "Active", "the server itself moves nothing on");
+    assert_eq!(done["status"]["targetResponders"][0]["state"], "Active", "the server does not advance responders");
     let words = "completionTime: Invalid value: null: field cannot be cleared once set";
     refused(say(A, json!({"heartbeatTime": now})).await, 422, words);
 }
 
-pub async fn turns_of_responders(cluster: &Cluster) {
+pub async fn responder_state_transitions(cluster: &Cluster) {
     let start = begun(cluster).await;
     let first = Some(start.as_str());
     let now = time(0);
@@ -222,7 +222,7 @@ pub async fn turns_of_responders(cluster: &Cluster) {
     apply(cluster, "e/status", "mine", done.clone()).await.expect("the end of the first");
     let moved = drive(["Completed", "Active", "Inactive"], [first, Some(&now), None], "False").await.expect("its turn");
     let first_report = json!({"name": A, "startTime": start, "completionTime": now});
-    assert_eq!(moved["status"]["responders"][0], first_report, "what the responder said stays its own");
+    assert_eq!(moved["status"]["responders"][0], first_report, "the responder's fields are kept");
     let late = report(A, json!({"completionTime": now, "message": "late"}));
     refused(apply(cluster, "e/status", "mine", late).await, 422, "field is immutable");
     apply(cluster, "e/status", "mine", done).await.expect("the same again is no change");
@@ -263,7 +263,7 @@ pub async fn field_managers(cluster: &Cluster) {
     assert_eq!((&mine["operation"], &mine["subresource"]), (&json!("Apply"), &json!("status")));
 }
 
-pub async fn evictions_go_with_their_requests(cluster: &Cluster) {
+pub async fn evictions_are_garbage_collected(cluster: &Cluster) {
     let spec = json!({"target": target()["target"], "requester": "kapr.dev/cli", "intent": "Eviction"});
     let request = cluster.create(named("EvictionRequest", "r", json!({"spec": spec}))).await.expect("a request");
     let owner = json!({"apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "EvictionRequest", "name": "r",

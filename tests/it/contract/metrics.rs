@@ -1,5 +1,5 @@
-//! What kapr relies on of Prometheus and of the counters that a kubelet gives it. Against a real cluster only where
-//! `KAPR_TEST_PROMETHEUS` names its Prometheus, which must scrape every second.
+//! The Prometheus and cAdvisor behavior that kapr relies on. On a real cluster, `KAPR_TEST_PROMETHEUS` must name a
+//! Prometheus that scrapes every second.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +38,7 @@ fn real_url() -> String {
     std::env::var("KAPR_TEST_PROMETHEUS").expect("tests/e2e.sh sets KAPR_TEST_PROMETHEUS")
 }
 
-/// Pods of a StatefulSet `work`, each with what it does and its CPU limit.
+/// A pod named as if it belonged to the StatefulSet `work`, running `script` with these limits.
 fn worker(name: &str, script: &str, demand: &str, limits: &Value) -> Value {
     let requests = json!({"cpu": "10m", "memory": "8Mi"});
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name,
@@ -68,7 +68,7 @@ fn workload(cluster: &Cluster) -> WorkloadRef {
     WorkloadRef { kind: WorkloadKind::StatefulSet, namespace: cluster.namespace.clone(), name: "work".to_owned() }
 }
 
-/// The state of each pod by name, from an answer at `end`.
+/// Each pod's sample state at `end`, by name.
 async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> BTreeMap<String, State> {
     let pods = cluster.pods().list(&kube::api::ListParams::default()).await.expect("pods");
     let names = Names::default();
@@ -91,22 +91,22 @@ async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> B
     samples.into_iter().map(|sample| (sample.name.to_string(), sample.state)).collect()
 }
 
-/// Asks every second until the states are as wished; answers when that was, and the states.
+/// Polls every second until the states satisfy the predicate. Returns that time and the states.
 async fn wait(
     cluster: &Cluster,
     prometheus: &Prometheus,
-    wish: impl Fn(&BTreeMap<String, State>) -> bool,
+    predicate: impl Fn(&BTreeMap<String, State>) -> bool,
 ) -> (Timestamp, BTreeMap<String, State>) {
     let mut last = BTreeMap::new();
     for _ in 0..PATIENCE.as_secs() {
         let end = now(prometheus).await;
         last = states(cluster, prometheus, end).await;
-        if wish(&last) {
+        if predicate(&last) {
             return (end, last);
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    panic!("not as wished in time: {last:?}");
+    panic!("timed out waiting for the expected states: {last:?}");
 }
 
 /// The value of `work-0`.
@@ -156,7 +156,7 @@ pub async fn prometheus_counters(cluster: &Cluster) {
     assert!(free.value < decimal("0.1"), "{free:?}");
     assert_eq!(states["work-2"], State::NotApplicable);
     assert_eq!(states["work-3"], State::Idle);
-    // Of a container without a limit there is no counter of periods, but one of the CPU in use.
+    // A container without a CPU limit has a usage counter but no CFS period counters.
     let answer = prometheus.ask_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
     let metrics = answer.series.iter().filter(|series| &*series.labels.pod == "work-2");
     let metrics = metrics.map(|series| series.labels.metric.to_string()).collect::<Vec<_>>();
@@ -169,9 +169,9 @@ pub async fn prometheus_over_a_resize(cluster: &Cluster) {
     let (before, _) = wait(cluster, &prometheus, |states| value(states).is_some()).await;
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "40m"}}}]}});
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
-    // The series goes on: what was counted before goes out of the window little by little.
+    // The series continues, and samples from before the resize gradually leave the window.
     wait(cluster, &prometheus, |states| value(states) > Some(decimal("0.3"))).await;
-    // The past is asked by its time.
+    // A query at the earlier time still returns the old value.
     let past = states(cluster, &prometheus, before).await;
     assert!(value(&past) < Some(decimal("0.1")) && value(&past).is_some(), "{past:?}");
 }
@@ -186,7 +186,7 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "200m"}}}]}});
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
     wait(cluster, &prometheus, |states| states["work-0"] == State::Restarted).await;
-    // Two lives, two series, as soon as the second was scraped.
+    // The restarted container gets its own series after the next scrape.
     for _ in 0..PATIENCE.as_secs() {
         let answer = prometheus.ask_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
         let periods = answer.series.iter().filter(|series| &*series.labels.metric == "container_cpu_cfs_periods_total");
@@ -196,10 +196,10 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    panic!("the second life has no series of its own");
+    panic!("the restarted container has no series of its own");
 }
 
-/// A pod in the node's network is a way to what listens on the node's own address. The sandbox has no port-forward.
+/// A host-network pod can forward to Prometheus on the node's address. The sandbox has no port-forward.
 pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
     let url = real_url();
     let port: u16 = url.rsplit(':').next().and_then(|port| port.trim_end_matches('/').parse().ok()).expect("a port");

@@ -44,15 +44,15 @@ contract! {
     sandbox [V1_34, V1_37, V1_38] real [V1_34, V1_37, V1_38] {
         refusals: refused_by_validation, refused_by_the_main_endpoint, refused_patches, node_capacity, limit_range,
             quota, wrong_uid, order_of_containers, stale_version;
-        resizes: status_order, no_change, dry_run, deferred_until_room, restart_container, sidecar, adds_a_limit,
+        resizes: status_order, no_change, dry_run, deferred_until_capacity_is_free, restart_container, sidecar, adds_a_limit,
             whole_pod, events, managed_fields;
-        faults: below_usage_and_the_cure;
+        faults: memory_limit_below_usage;
         objects: config_map_compare_and_swap, lease_conflict, pages, watch_from_a_version, watch_with_a_selector,
             label_selector, deployment_generations, delete_preconditions, delete_with_a_body_ignores_the_query,
-            metadata_only, access_review, missing_things, stateful_names;
-        persistence: the_next_template_carries_the_values, a_template_keeps_limits_alone;
-        templates: a_deployment_knows_its_replica_set_by_the_template, a_stateful_set_knows_its_pods_by_their_label,
-            a_daemon_set_knows_its_pods_by_their_label;
+            metadata_only, access_review, not_found_errors, stateful_names;
+        persistence: a_template_update_gets_the_values, a_template_keeps_limits_alone;
+        templates: a_deployment_matches_replica_sets_by_template, a_stateful_set_matches_pods_by_revision_label,
+            a_daemon_set_matches_pods_by_revision_label;
         eviction: budget_allows_none, uid_precondition, dry_run_of_an_eviction, budget_counts_down;
         lifecycle: lifecycle_discovery;
     }
@@ -60,10 +60,10 @@ contract! {
     sandbox [V1_37, V1_38] real [V1_37, V1_38] { persistence: new_pods_get_the_values; }
     // These need the lifecycle API without its controllers, which a real 1.38 always runs.
     sandbox [V1_37, V1_38] real [V1_37] {
-        lifecycle: eviction_requests, first_status_of_an_eviction, reports_of_a_responder, turns_of_responders,
-            field_managers, evictions_go_with_their_requests;
-        driven: a_plain_pod, order_of_responders, who_deletes_the_pod, a_budget, all_decline, requesters_come_and_go,
-            wanted_again, deleted_request, evictions_made_by_hand, many_requesters, another_pod_of_that_name;
+        lifecycle: eviction_requests, first_status_of_an_eviction, reports_of_a_responder, responder_state_transitions,
+            field_managers, evictions_are_garbage_collected;
+        driven: a_plain_pod, order_of_responders, a_responder_deletes_the_pod, a_budget, all_decline, requesters_come_and_go,
+            requested_again_after_a_withdrawal, deleted_request, manually_created_evictions, many_requesters, a_reused_pod_name;
     }
     sandbox [V1_34, V1_37, V1_38] real [V1_38] {
         metrics: prometheus_errors, prometheus_counters, prometheus_over_a_resize, prometheus_after_a_restart;
@@ -73,6 +73,6 @@ contract! {
     // Needs a forced compaction.
     sandbox [V1_34, V1_37, V1_38] real [] { faults: watch_too_old; }
     // The sandbox has no containers that exit by themselves, and no port-forward.
-    sandbox [] real [V1_37] { driven: a_pod_that_ends_by_itself; }
+    sandbox [] real [V1_37] { driven: a_pod_that_terminates_by_itself; }
     sandbox [] real [V1_38] { metrics: prometheus_through_a_port_forward; }
 }

@@ -1,4 +1,4 @@
-//! What kapr relies on of other objects: compare-and-swap, create conflicts, lists, watches, deletions.
+//! Generic API behavior that kapr relies on: compare-and-swap, create conflicts, lists, watches and deletion.
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -49,7 +49,7 @@ pub async fn lease_conflict(cluster: &Cluster) {
     let refusal = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect_err("too late");
     assert_eq!((refusal.code, refusal.reason()), (409, "Conflict"));
 
-    // Without having read it: what is not there passes for null.
+    // Acquire without a prior read: a `test` for null passes on a missing field.
     let free = json!([{"op": "test", "path": "/spec/holderIdentity", "value": null},
         {"op": "add", "path": "/spec/holderIdentity", "value": "c"}]);
     let refusal = cluster.send("PATCH", &path, "application/json-patch+json", &free).await.expect_err("b holds it");
@@ -140,7 +140,7 @@ pub async fn label_selector(cluster: &Cluster) {
     assert_eq!(refusal.all(), (400, "BadRequest", "field label not supported: foo"));
 }
 
-/// A workload named `web`, of pods of which each asks for 10m.
+/// A workload named `web` whose pods request 10m of CPU.
 pub fn workload(kind: &str, replicas: usize) -> Value {
     json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": "web"},
         "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": "web"}}, "template": {
@@ -148,18 +148,18 @@ pub fn workload(kind: &str, replicas: usize) -> Value {
             "spec": {"terminationGracePeriodSeconds": 1, "containers": [container("app", burstable())]}}}})
 }
 
-/// Reads an object until it is as wished.
-pub async fn wait_for(cluster: &Cluster, path: &str, wish: impl Fn(&Value) -> bool) -> Value {
-    let look = async {
+/// Polls an object until it satisfies the predicate.
+pub async fn wait_for(cluster: &Cluster, path: &str, predicate: impl Fn(&Value) -> bool) -> Value {
+    let wait = async {
         loop {
             let object = cluster.send("GET", path, "application/json", &Value::Null).await.expect("it is there");
-            if wish(&object) {
+            if predicate(&object) {
                 return object;
             }
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, look).await.expect("in time")
+    tokio::time::timeout(PATIENCE, wait).await.expect("in time")
 }
 
 pub async fn deployment_generations(cluster: &Cluster) {
@@ -212,16 +212,17 @@ pub async fn delete_preconditions(cluster: &Cluster) {
     let path = format!("{}/d", cluster.collection(&created_kind("ConfigMap")));
     let other = "00000000-0000-0000-0000-000000000000";
     let options = json!({"preconditions": {"uid": other}});
-    let refusal = cluster.send("DELETE", &path, "application/json", &options).await.expect_err("another was meant");
+    let refusal = cluster.send("DELETE", &path, "application/json", &options).await.expect_err("the UID differs");
     assert_eq!((refusal.code, refusal.reason()), (409, "Conflict"));
     assert!(refusal.message().starts_with(&format!(
         "Operation cannot be fulfilled on ConfigMap \"d\": the UID in the precondition ({other}) does not match"
     )));
     let options = json!({"preconditions": {"resourceVersion": "1"}});
-    let refusal = cluster.send("DELETE", &path, "application/json", &options).await.expect_err("an older was meant");
+    let refusal =
+        cluster.send("DELETE", &path, "application/json", &options).await.expect_err("the resourceVersion differs");
     assert!(refusal.message().contains("the ResourceVersion in the precondition (1) does not match"));
     let options = json!({"preconditions": {"uid": created["metadata"]["uid"]}});
-    let answer = cluster.send("DELETE", &path, "application/json", &options).await.expect("the right one");
+    let answer = cluster.send("DELETE", &path, "application/json", &options).await.expect("the UID matches");
     assert_eq!((&answer["kind"], &answer["status"]), (&json!("Status"), &json!("Success")));
 }
 
@@ -234,7 +235,7 @@ pub async fn delete_with_a_body_ignores_the_query(cluster: &Cluster) {
     cluster.send("DELETE", &path("gone"), "application/json", &json!({})).await.expect("not a dry run");
     let maps: Api<ConfigMap> = cluster.api();
     assert!(maps.get_opt("kept").await.expect("an answer").is_some());
-    assert!(maps.get_opt("gone").await.expect("an answer").is_none(), "a body takes the place of the query");
+    assert!(maps.get_opt("gone").await.expect("an answer").is_none(), "a body overrides the query");
 }
 
 pub async fn metadata_only(cluster: &Cluster) {
@@ -254,7 +255,7 @@ pub async fn access_review(cluster: &Cluster) {
     assert_eq!(answer["status"]["allowed"], true);
 }
 
-pub async fn missing_things(cluster: &Cluster) {
+pub async fn not_found_errors(cluster: &Cluster) {
     let ns = &cluster.namespace;
     for (path, words) in [
         (format!("/apis/apps/v1/namespaces/{ns}/deployments/x"), "deployments.apps \"x\" not found"),

@@ -1,5 +1,5 @@
-//! What the admission policies of kapr make of the writes of others: the text that the product writes, on a real API server
-//! and on the sandbox, which has no CEL and only does what this text says.
+//! The effect of kapr's admission policies on other clients' writes. A real API server evaluates their CEL; the
+//! sandbox's emulation must give the same results.
 
 use std::time::Duration;
 
@@ -38,8 +38,8 @@ fn app(resources: Value, image: &str) -> Value {
     json!({"spec": {"template": {"spec": {"containers": [container]}}}})
 }
 
-/// What the product would write for `app=requests.cpu=50m`.
-fn drafts(cluster: &Cluster, workload: &Value, born: Option<&Value>, owner: &str) -> Vec<Draft> {
+/// The policies that kapr generates for `app=requests.cpu=50m`.
+fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &str) -> Vec<Draft> {
     let target = kapr::source::set::parse_all(&["app=requests.cpu=50m".to_owned()]).unwrap();
     let order = Order {
         workload: WorkloadRef {
@@ -49,15 +49,16 @@ fn drafts(cluster: &Cluster, workload: &Value, born: Option<&Value>, owner: &str
         },
         uid: workload["metadata"]["uid"].as_str().unwrap().to_owned(),
         revision: "7".repeat(10),
-        mode: if born.is_some() { Persist::Pods } else { Persist::AdmissionOnNextPodTemplateChange },
+        mode: if new_pod.is_some() { Persist::Pods } else { Persist::AdmissionOnNextPodTemplateChange },
         warn: false,
         by: "ann@test".to_owned(),
         proven: target.clone(),
         target,
         owners: [owner.to_owned()].into(),
     };
-    let born = born.map(|pod| Template::of(&json!({"metadata": {"uid": "-"}, "spec": {"template": pod}})).unwrap());
-    match decide(&order, &Template::of(workload).unwrap(), born.as_ref(), &[]) {
+    let new_pod =
+        new_pod.map(|pod| Template::of(&json!({"metadata": {"uid": "-"}, "spec": {"template": pod}})).unwrap());
+    match decide(&order, &Template::of(workload).unwrap(), new_pod.as_ref(), &[]) {
         Decision::Write { drafts } => drafts,
         other => panic!("{other:?}"),
     }
@@ -78,7 +79,7 @@ async fn remove(cluster: &Cluster, draft: &Draft) {
     }
 }
 
-/// The block of `app` and the annotation of the template.
+/// The resources of `app` and the template's revision annotation.
 fn state(workload: &Value) -> (Value, Option<&str>) {
     let template = &workload["spec"]["template"];
     let containers = template["spec"]["containers"].as_array().unwrap();
@@ -86,7 +87,7 @@ fn state(workload: &Value) -> (Value, Option<&str>) {
     (app["resources"].clone(), template["metadata"]["annotations"]["kapr.dev/revision"].as_str())
 }
 
-pub async fn the_next_template_carries_the_values(cluster: &Cluster) {
+pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     let created = cluster.create(web(0, base())).await.expect("a Deployment");
     let draft = drafts(cluster, &created, None, "").remove(0);
     if cluster.minor < 36 {
@@ -115,7 +116,7 @@ pub async fn the_next_template_carries_the_values(cluster: &Cluster) {
     assert_eq!(state(&image), (want(), mark));
     assert_eq!(image["metadata"]["annotations"]["kapr.dev/persisted-revision"], "7777777777");
     let stale = patch(STRATEGIC, &app(base(), "")).await;
-    assert_eq!(state(&stale), (want(), mark), "an old manifest takes nothing back");
+    assert_eq!(state(&stale), (want(), mark), "an old manifest does not revert the values");
     assert_eq!(stale["metadata"]["generation"], image["metadata"]["generation"], "and rolls nothing out");
     let stale = patch(STRATEGIC, &app(base(), "kapr.test/busybox:1")).await;
     assert_eq!(state(&stale), (want(), mark), "with another change it is the same");
@@ -166,10 +167,10 @@ pub async fn new_pods_get_the_values(cluster: &Cluster) {
         let _ = cluster.send("DELETE", &name, "application/json", &json!({"gracePeriodSeconds": 0})).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("no pod was born with the values");
+    panic!("no pod was created with the values");
 }
 
-/// Only pods get requests from their limits.
+/// Requests default to limits in pods, but not in templates.
 pub async fn a_template_keeps_limits_alone(cluster: &Cluster) {
     let created = cluster.create(web(0, json!({"limits": {"cpu": "0.1"}}))).await.expect("a Deployment");
     assert_eq!(state(&created).0, json!({"limits": {"cpu": "100m"}}));

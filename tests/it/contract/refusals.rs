@@ -1,4 +1,4 @@
-//! What a resize is refused for, and in which words.
+//! Rejected resizes and their error messages.
 
 use serde_json::{Value, json};
 
@@ -85,7 +85,7 @@ pub async fn node_capacity(cluster: &Cluster) {
         }
         return;
     }
-    let answer = cluster.resize("a", &patch).await.expect("an older server takes it");
+    let answer = cluster.resize("a", &patch).await.expect("an older server accepts it");
     let pod = cluster.wait("a", |p| super::cluster::condition(p, "PodResizePending").is_some()).await;
     let pending = super::cluster::condition(&pod, "PodResizePending").expect("just seen");
     assert_eq!(pending["reason"], "Infeasible");
@@ -117,7 +117,7 @@ pub async fn limit_range(cluster: &Cluster) {
     }
 }
 
-/// Admission reads from a cache: right after the rule was made, the server may not know it.
+/// Retries a dry run first, because admission reads from a cache that may not have the new rule yet.
 async fn eventually_refused(cluster: &Cluster, path: &str, patch: &Value) -> super::cluster::Refusal {
     let dry = if path.contains('?') { path.to_owned() } else { format!("{path}?dryRun=All") };
     for _ in 0..100 {
@@ -147,12 +147,12 @@ pub async fn wrong_uid(cluster: &Cluster) {
     let mut patch = cpu("20m");
     let other = "00000000-0000-0000-0000-000000000000";
     patch["metadata"] = json!({"uid": other});
-    let refusal = cluster.resize("a", &patch).await.expect_err("another pod was meant");
+    let refusal = cluster.resize("a", &patch).await.expect_err("the UID differs");
     let value = if cluster.minor < 38 { format!("\"{other}\"") } else { "null".to_owned() };
     let words = format!("Pod \"a\" is invalid: metadata.uid: Invalid value: {value}: field is immutable");
     assert_eq!(refusal.all(), (422, "Invalid", words.as_str()));
     patch["metadata"]["uid"] = cluster.get("a").await["metadata"]["uid"].clone();
-    cluster.resize("a", &patch).await.expect("the right one");
+    cluster.resize("a", &patch).await.expect("the UID matches");
 }
 
 pub async fn order_of_containers(cluster: &Cluster) {

@@ -1,4 +1,4 @@
-//! How a resize that was accepted goes, as the pod's status shows it.
+//! The pod status during an accepted resize.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ pub async fn status_order(cluster: &Cluster) {
     let (last, seen) = cluster.follow("a", version(&answer), |p| applied(p, "20m")).await;
     let of_new = |p: &&Value| p["status"]["observedGeneration"] == 2;
     for state in seen.iter().filter(of_new).filter(|p| actual_cpu(p) == "10m") {
-        // The new generation with the old resources: only the condition says that it is not over.
+        // New generation, old resources: only the condition shows that the resize is in progress.
         assert_eq!(app_status(state)["allocatedResources"]["cpu"], "20m");
         let progress = condition(state, "PodResizeInProgress").expect("it is in progress");
         assert_eq!((&progress["status"], &progress["observedGeneration"]), (&json!("True"), &json!(2)));
@@ -39,7 +39,7 @@ pub async fn status_order(cluster: &Cluster) {
 
 pub async fn no_change(cluster: &Cluster) {
     let before = cluster.pod("a", burstable()).await;
-    let answer = cluster.resize("a", &cpu("0.01")).await.expect("the same in other words");
+    let answer = cluster.resize("a", &cpu("0.01")).await.expect("an equivalent quantity");
     assert_eq!(answer["metadata"]["generation"], 1);
     assert_eq!(answer["spec"]["containers"][0]["resources"], before["spec"]["containers"][0]["resources"]);
 }
@@ -48,7 +48,7 @@ pub async fn dry_run(cluster: &Cluster) {
     cluster.pod("a", burstable()).await;
     let path = cluster.pod_path("a/resize?dryRun=All");
     let answer = cluster.send("PATCH", &path, "application/strategic-merge-patch+json", &cpu("20m")).await;
-    let answer = answer.expect("it would be taken");
+    let answer = answer.expect("the dry run is accepted");
     assert_eq!(answer["spec"]["containers"][0]["resources"]["requests"]["cpu"], "20m");
     assert_eq!(answer["metadata"]["generation"], 2);
     let now = cluster.get("a").await;
@@ -59,12 +59,12 @@ pub async fn dry_run(cluster: &Cluster) {
     assert_eq!(answer.expect_err("no such dry run").code, 422);
 }
 
-/// A pod and one that leaves it no room for 1500m on a node of 2 CPUs.
+/// Creates two pods on a 2-CPU node, and resizes the first so that it is deferred.
 async fn crowd(cluster: &Cluster) -> Value {
     cluster.pod("a", json!({"requests": {"cpu": "10m"}})).await;
     cluster.pod("big", json!({"requests": {"cpu": "800m"}})).await;
-    let answer = cluster.resize("a", &cpu("1300m")).await.expect("it is taken");
-    // A busy kubelet may write the condition first, and that it has seen the generation with its next status.
+    let answer = cluster.resize("a", &cpu("1300m")).await.expect("the resize is accepted");
+    // A busy kubelet may write the condition before it updates observedGeneration.
     let told = |p: &Value| condition(p, "PodResizePending").is_some() && p["status"]["observedGeneration"] == 2;
     let (pod, seen) = cluster.follow("a", version(&answer), told).await;
     let pending = condition(&pod, "PodResizePending").expect("just seen");
@@ -79,10 +79,10 @@ async fn crowd(cluster: &Cluster) -> Value {
     pod
 }
 
-pub async fn deferred_until_room(cluster: &Cluster) {
+pub async fn deferred_until_capacity_is_free(cluster: &Cluster) {
     crowd(cluster).await;
-    // The way to cancel a resize that waits is to ask for the old values.
-    let back = cluster.resize("a", &cpu("10m")).await.expect("taken back");
+    // Restoring the old values cancels a deferred resize.
+    let back = cluster.resize("a", &cpu("10m")).await.expect("the resize is reverted");
     cluster.follow("a", version(&back), |p| p["status"]["observedGeneration"] == 3 && applied(p, "10m")).await;
     let answer = cluster.resize("a", &cpu("1300m")).await.expect("once more");
     let (pod, _) = cluster.follow("a", version(&answer), |p| condition(p, "PodResizePending").is_some()).await;
@@ -107,8 +107,8 @@ pub async fn restart_container(cluster: &Cluster) {
     assert!(app_status(&pod)["lastState"].get("terminated").is_some());
     assert_eq!(app_status(&pod)["resources"]["limits"]["memory"], "40Mi");
     assert_eq!(pod["metadata"]["uid"], before["metadata"]["uid"]);
-    // Whether anybody sees it not ready depends on how fast it restarts: a real kubelet without a probe often writes one
-    // status for the whole restart. What is certain: the restart is counted in the status that shows the new values.
+    // A real kubelet without a probe often writes one status for the whole restart, so unreadiness may not be visible.
+    // The status with the new values always counts the restart.
     assert!(seen.iter().all(|p| app_status(p)["resources"]["limits"]["memory"] != "40Mi"
         || app_status(p)["restartCount"] == 1
         || app_status(p)["state"].get("running").is_none()));
@@ -140,7 +140,7 @@ pub async fn adds_a_limit(cluster: &Cluster) {
     assert!(refusal.message().contains("resource limits cannot be removed"));
 }
 
-/// What a pod has as a whole: made of its containers where it does not say, and then as fixed as what it says.
+/// Pod-level resources default from the containers, and defaulted values constrain a resize like explicit ones.
 pub async fn whole_pod(cluster: &Cluster) {
     let mut new = pod("a", burstable());
     new["spec"]["resources"] = json!({"limits": {"cpu": "100m", "memory": "64Mi"}});
@@ -189,12 +189,13 @@ pub async fn events(cluster: &Cluster) {
         let list = wait_for(cluster, &path, |list| find(list).is_some()).await;
         let event = find(&list).expect("it was there");
         let message = event["message"].as_str().expect("a message");
-        let tail: Value = serde_json::from_str(message.strip_prefix(start).expect("the usual words")).expect("JSON");
+        let tail: Value =
+            serde_json::from_str(message.strip_prefix(start).expect("the expected prefix")).expect("JSON");
         let generation = if cluster.minor >= 35 { json!(2) } else { Value::Null };
         assert_eq!(tail["generation"], generation);
         assert_eq!(tail["containers"][0]["name"], "app");
         if cluster.sandbox.is_some() {
-            // A real kubelet was seen to name the old values under the new generation: an event proves nothing.
+            // A real kubelet can report the old values with the new generation, so events are not reliable.
             assert_eq!(tail["containers"][0]["resources"]["requests"]["cpu"], "20m");
         }
         assert_eq!((&event["type"], &event["source"]["component"]), (&json!("Normal"), &json!("kubelet")));

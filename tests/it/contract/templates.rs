@@ -1,5 +1,5 @@
-//! New values in a pod template while the pods live on: what the controllers of workloads make of the writes that bring them,
-//! of pods that come and go meanwhile, and of the changes after it.
+//! Changing a pod template without replacing pods: how workload controllers react to those writes, to pods created or
+//! deleted meanwhile, and to later changes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::objects::{wait_for, workload};
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const HASH: &str = "controller-revision-hash";
 
-/// The workload `web`; its pods ask for 10m until they are resized to 20m.
+/// The workload `web`, whose pods request 10m until they are resized to 20m.
 struct Web<'a> {
     cluster: &'a Cluster,
     path: String,
@@ -36,14 +36,14 @@ impl<'a> Web<'a> {
         self.cluster.send("PATCH", &self.path, STRATEGIC, patch).await
     }
 
-    /// Patches it and waits until its controller has seen that.
+    /// Patches the workload and waits until its controller has observed that.
     async fn patch(&self, patch: Value) -> Value {
         let written = self.try_patch(&patch).await.expect("a patch");
         self.until(|web| web["status"]["observedGeneration"] == written["metadata"]["generation"]).await
     }
 
-    async fn until(&self, wish: impl Fn(&Value) -> bool) -> Value {
-        wait_for(self.cluster, &self.path, wish).await
+    async fn until(&self, predicate: impl Fn(&Value) -> bool) -> Value {
+        wait_for(self.cluster, &self.path, predicate).await
     }
 
     /// Waits for what `kubectl rollout status` waits for.
@@ -94,7 +94,7 @@ impl<'a> Web<'a> {
         facts.collect()
     }
 
-    /// Resizes those that ask for 10m, and says what all are like.
+    /// Resizes the pods that request 10m, and returns all pods.
     async fn resize(&self) -> BTreeMap<String, [String; 3]> {
         for (name, _) in self.pods().await.into_iter().filter(|(_, [_, cpu, _])| cpu == "10m") {
             self.cluster.resize(&name, &cpu("20m")).await.expect("a resize");
@@ -103,7 +103,7 @@ impl<'a> Web<'a> {
         self.pods().await
     }
 
-    /// Deletes a pod and waits for the one that comes instead: its CPU request and labels.
+    /// Deletes a pod and returns its replacement's CPU request and labels.
     async fn replace(&self, name: &str) -> (String, Value) {
         let before = self.pods().await;
         self.cluster
@@ -127,7 +127,7 @@ impl<'a> Web<'a> {
         self.cluster.send("PATCH", &self.cluster.pod_path(name), STRATEGIC, &patch).await.expect("a label");
     }
 
-    /// What all pods ask for and run.
+    /// The distinct CPU requests and images of the pods.
     async fn all(&self) -> Vec<[String; 2]> {
         let mut all: Vec<_> = self.pods().await.into_values().map(|[_, cpu, image]| [cpu, image]).collect();
         all.dedup();
@@ -144,7 +144,7 @@ fn template(cpu: &str, image: &str) -> Value {
 const FIRST: &str = "kapr.test/busybox:1";
 const SECOND: &str = "kapr.test/busybox:2";
 
-pub async fn a_deployment_knows_its_replica_set_by_the_template(cluster: &Cluster) {
+pub async fn a_deployment_matches_replica_sets_by_template(cluster: &Cluster) {
     let web = Web::create(cluster, "Deployment", 2).await;
     let old = web.resize().await;
     let read = web.until(|_| true).await;
@@ -194,7 +194,7 @@ pub async fn a_deployment_knows_its_replica_set_by_the_template(cluster: &Cluste
     assert_eq!(done["status"]["collisionCount"], 1, "the name of its ReplicaSet was taken");
 }
 
-pub async fn a_stateful_set_knows_its_pods_by_their_label(cluster: &Cluster) {
+pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     let web = Web::create(cluster, "StatefulSet", 2).await;
     web.resize().await;
     let strategy = json!({"rollingUpdate": {"partition": 100}});
@@ -237,10 +237,10 @@ pub async fn a_stateful_set_knows_its_pods_by_their_label(cluster: &Cluster) {
     let held = web.patch(json!({"spec": {"template": template("20m", SECOND)}})).await;
     assert_eq!(&held["status"]["currentRevision"], update);
     assert_eq!(web.replace("web-1").await.1[HASH], held["status"]["updateRevision"]);
-    assert_eq!(web.pods().await["web-2"][2], FIRST, "nobody deleted it");
+    assert_eq!(web.pods().await["web-2"][2], FIRST, "it was not replaced");
 }
 
-pub async fn a_daemon_set_knows_its_pods_by_their_label(cluster: &Cluster) {
+pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
     let web = Web::create(cluster, "DaemonSet", 0).await;
     let pods = web.resize().await;
     let name = pods.keys().next().expect("one pod");

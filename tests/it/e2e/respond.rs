@@ -1,4 +1,4 @@
-//! Responders on a real cluster: two processes of `respond` have their turns for the pods that `evict` makes leave.
+//! `respond` on a real cluster: two responder processes serve the pods that `evict` evicts.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use super::{Place, Running};
 const FIRST: &str = "first.acme.io/x";
 const SECOND: &str = "second.acme.io/x";
 
-/// A Deployment whose pods name both, and a budget that lets one of them go at a time.
+/// A Deployment whose pods list both responders, and a PDB with `maxUnavailable: 1`.
 fn web(place: &Place, replicas: usize) {
     let mut web = deployment("web", replicas);
     web["spec"]["template"]["spec"]["evictionResponders"] =
@@ -28,7 +28,7 @@ fn respond(place: &Place, name: &str, command: &str) -> Running {
     running
 }
 
-/// Whose turn it was for which pod, in the order in which the eviction's view saw it; the evictor is left out.
+/// The (pod, responder) activations in the order observed, excluding the evictor.
 fn turns(events: &[Value]) -> Vec<(String, String)> {
     let mut turns: Vec<(String, String)> = Vec::new();
     for event in events.iter().filter(|event| event["kind"] == "Pod") {
@@ -48,7 +48,7 @@ fn turns(events: &[Value]) -> Vec<(String, String)> {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn pods_leave_one_at_a_time_after_both_had_their_turn(#[values(V1_38)] version: Version) {
+fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "respond");
     web(&place, 3);
     let first = respond(&place, FIRST, "echo half; sleep 0.5; test -n \"$KAPR_POD_UID\"");
@@ -71,10 +71,10 @@ fn pods_leave_one_at_a_time_after_both_had_their_turn(#[values(V1_38)] version: 
     assert!(!first.stderr.contains("warning"), "{}", first.stderr);
 }
 
-/// The turn stays with the name, not with the process.
+/// A new process with the same responder name continues the task.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_killed_responder_is_followed_by_the_next(#[values(V1_38)] version: Version) {
+fn a_new_process_continues_after_a_killed_responder(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "followed");
     web(&place, 1);
     let mut killed = respond(&place, FIRST, "sleep 1000");

@@ -1,5 +1,4 @@
-//! Evictions that we drive, on the sandbox with paused time: responders that say nothing, a process that dies at any write,
-//! and no write that the API server would refuse.
+//! Drive-mode evictions on the sandbox with paused time: silent responders, crashes at every write, and availability.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -49,7 +48,7 @@ fn port(stage: &Stage) -> KubeLifecycle {
     KubeLifecycle::new(&Connection::from_client(stage.sandbox.client(), NAMESPACE), "kubectl-kapr")
 }
 
-/// Somebody else wants it too, so that the Eviction stays to be looked at.
+/// Adds a second request, which keeps the Eviction from being garbage collected.
 async fn second_requester(stage: &Stage, target: &Target) {
     let spec = json!({"target": {"pod": {"name": target.name, "uid": target.uid}},
         "requester": "test.example.com/second", "intent": "Eviction"});
@@ -58,14 +57,14 @@ async fn second_requester(stage: &Stage, target: &Target) {
     stage.sandbox.apply(request).await.unwrap();
 }
 
-/// What the server's rules refused: a write that comes too late (409) breaks none.
+/// The requests that the server rejected, excluding conflicts (409).
 fn refused(stage: &Stage) -> Vec<String> {
     let requests = stage.sandbox.requests();
     let refused = requests.iter().filter(|request| matches!(request.status, 400 | 403 | 422));
     refused.map(|request| format!("{} {} {}", request.status, request.method, request.path)).collect()
 }
 
-/// The Eviction and the second request once everything of the first requester is gone.
+/// The Eviction and the second request, after kapr's request has been cleaned up.
 async fn end(stage: &Stage) -> Vec<Value> {
     let is_tidy = |objects: &[&Value]| {
         objects.iter().all(|object| {
@@ -82,7 +81,7 @@ async fn end(stage: &Stage) -> Vec<Value> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_process_that_dies_at_any_write_is_followed_by_the_same_end() {
+async fn a_crash_at_any_write_recovers_to_the_same_state() {
     let (whole, target) = stage("[]").await;
     second_requester(&whole, &target).await;
     let result = process(&port(&whole), &whole.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
@@ -106,9 +105,9 @@ async fn a_process_that_dies_at_any_write_is_followed_by_the_same_end() {
     assert!(points >= 16, "only {points} moments");
 }
 
-/// It does not know that there are no controllers, and that everything it finds is its own.
+/// The new process starts in request mode, and must detect that only kapr has driven the Eviction.
 #[tokio::test(start_paused = true)]
-async fn a_process_that_asks_for_controllers_goes_on_too() {
+async fn request_mode_recovers_a_crashed_driver() {
     for moment in (1..9).map(Moment::After) {
         let (stage, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
         let targets = [target];
@@ -121,7 +120,7 @@ async fn a_process_that_asks_for_controllers_goes_on_too() {
             }
         };
         let again = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Request, &mut note);
-        let result = tokio::time::timeout(Duration::from_mins(21), again).await.expect("it goes on");
+        let result = tokio::time::timeout(Duration::from_mins(21), again).await.expect("it proceeds");
         assert_eq!(result.outcome, Outcome::Evicted, "{moment:?}");
         assert!(modes.len() <= 1 && modes.iter().all(|mode| *mode == Mode::Drive), "{moment:?}: {modes:?}");
     }
@@ -149,7 +148,7 @@ async fn two_silent_responders_take_forty_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_budget_holds_the_pod_until_it_is_gone() {
+async fn a_budget_blocks_the_eviction_until_it_is_deleted() {
     let (stage, target) = stage("[]").await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
         "metadata": {"name": "web", "namespace": NAMESPACE},
@@ -172,13 +171,13 @@ async fn a_budget_holds_the_pod_until_it_is_gone() {
     assert_eq!(result.outcome, Outcome::Evicted);
     named.dedup();
     assert_eq!(named, ["web"]);
-    // Tries at 0, 5, 15, 35 and 75 seconds: the last one gets through.
+    // Attempts at 0, 5, 15, 35 and 75 seconds; the last succeeds.
     let seconds = stage.clock.now().duration_since(began).as_secs();
     assert!((75..90).contains(&seconds), "{seconds}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_whose_labels_change_has_not_left() {
+async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
     let (stage, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
     let sandbox = stage.sandbox.clone();
     let relabel = tokio::spawn(async move {
@@ -194,7 +193,7 @@ async fn a_pod_whose_labels_change_has_not_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_pod_begins_when_the_one_before_it_is_gone_already() {
+async fn a_deleted_target_does_not_block_the_next() {
     let (stage, target) = stage("[]").await;
     let gone = Target { name: "web-9".into(), uid: PodUid::new("gone") };
     let (port, targets) = (port(&stage), [gone, target]);
@@ -204,7 +203,7 @@ async fn the_next_pod_begins_when_the_one_before_it_is_gone_already() {
     assert_eq!(result.outcome, Outcome::Evicted);
 }
 
-/// Ready pods at the worst moment from now on.
+/// Tracks the minimum number of ready pods from now on.
 pub(super) fn fewest_ready(stage: &Stage) -> Arc<AtomicUsize> {
     let fewest = Arc::new(AtomicUsize::new(usize::MAX));
     let (sandbox, seen) = (stage.sandbox.clone(), Arc::clone(&fewest));
@@ -218,7 +217,7 @@ pub(super) fn fewest_ready(stage: &Stage) -> Arc<AtomicUsize> {
     fewest
 }
 
-/// Pods that have 100m of the 500m that their template gives, beside one that has taken what they gave back.
+/// A Deployment whose pods request 500m each; see `shrink_and_fill`.
 pub(super) const CROWDED: &str = r"
 apiVersion: v1
 kind: Namespace
@@ -250,7 +249,7 @@ spec:
     resources: {requests: {cpu: 1250m}}
 ";
 
-/// The pods get 100m of the 500m that their template gives, and another one takes what they gave back.
+/// Resizes the pods down to 100m, then fills the freed capacity with another pod.
 pub(super) async fn shrink_and_fill(stage: &Stage) {
     let view = stage.sandbox.view();
     for pod in view.list("pods", NAMESPACE) {
@@ -270,7 +269,7 @@ pub(super) async fn shrink_and_fill(stage: &Stage) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_evicts_pods_that_find_no_room_where_they_are() {
+async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi"), NodeConfig::new("node-2", "2", "8Gi")];
     let behaviour = Behaviour { ready_delay: Duration::from_secs(10), ..Behaviour::default() };
     let stage = Stage::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, CROWDED, 3).await;
@@ -290,7 +289,7 @@ async fn a_run_evicts_pods_that_find_no_room_where_they_are() {
     assert!(view.list("evictionrequests", NAMESPACE).is_empty());
 }
 
-/// Four pods of a Deployment, whose successors take so long to be ready.
+/// A Deployment with four pods, each of which takes `ready_delay` to become ready.
 async fn four(ready_delay: Duration) -> (Stage, Vec<Target>) {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
     let behaviour = Behaviour { ready_delay, ..Behaviour::default() };
@@ -299,7 +298,7 @@ async fn four(ready_delay: Duration) -> (Stage, Vec<Target>) {
     (stage, targets)
 }
 
-/// The pods that there are now.
+/// The current pods.
 fn targets(stage: &Stage) -> Vec<Target> {
     let target = |pod: &Value| Target {
         name: pod["metadata"]["name"].as_str().unwrap().into(),
@@ -308,9 +307,9 @@ fn targets(stage: &Stage) -> Vec<Target> {
     stage.sandbox.view().list("pods", NAMESPACE).into_iter().map(target).collect()
 }
 
-/// Killed while a pod is away, and begun again: the pods that there should be are counted, not those that are there.
+/// After a crash with one pod unavailable, availability is measured against the desired replicas.
 #[tokio::test(start_paused = true)]
-async fn a_new_process_knows_who_is_missing() {
+async fn a_new_process_counts_missing_replicas() {
     for moment in [4, 8, 12].map(Moment::After) {
         let (stage, first) = four(Duration::from_secs(20)).await;
         let fewest = fewest_ready(&stage);
@@ -322,8 +321,8 @@ async fn a_new_process_knows_who_is_missing() {
     }
 }
 
-/// Four pods that leave one after the other, and what is done to the workload once the first one has left. Returns the end,
-/// if there is one within five minutes, the notices, and how many pods were asked to leave.
+/// Evicts four pods in turn, and patches the workload when the first is terminating. Returns the outcome (`None` after
+/// five minutes), the notices, and the number of evictions started.
 async fn succession(change: serde_json::Value) -> (Option<Outcome>, Vec<String>, usize) {
     let (stage, targets) = four(Duration::ZERO).await;
     let (mut notices, mut first) = (Vec::new(), Some(change));
@@ -352,23 +351,23 @@ async fn succession(change: serde_json::Value) -> (Option<Outcome>, Vec<String>,
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_workload_that_was_scaled_down_has_fewer_successors() {
+async fn a_scale_down_lowers_the_expected_replicas() {
     let (end, notices, _) = succession(json!({"spec": {"replicas": 2}})).await;
     assert_eq!((end, notices), (Some(Outcome::Evicted), Vec::new()));
 }
 
 #[tokio::test(start_paused = true)]
-async fn successors_that_do_not_come_are_waited_for() {
+async fn an_unschedulable_replacement_blocks_further_evictions() {
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "900"}}});
     let change = json!({"spec": {"paused": false, "template": {"spec": {"containers": [container]}}}});
     let (end, notices, asked) = succession(change).await;
     assert_eq!((end, asked), (None, 1));
     let [notice] = &*notices else { panic!("{notices:?}") };
-    assert!(notice.starts_with("the next pod is asked to leave when more are ready: 3 of 4 are; no node takes web-"));
+    assert!(notice.starts_with("waiting for ready pods before the next eviction: 3 of 4 ready; cannot schedule web-"));
     assert!(notice.contains(" nodes are available: ") && notice.contains("Insufficient cpu"), "{notice}");
 }
 
-/// One named pod keeps `--max-unavailable` like several do.
+/// `--max-unavailable` also applies to a single named pod.
 #[tokio::test(start_paused = true)]
 async fn one_pod_waits_for_another_that_is_not_ready() {
     let (stage, targets) = four(Duration::from_secs(20)).await;
@@ -386,12 +385,12 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
     let port = port(&stage);
     let result = process(&port, &stage.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut note).await;
     assert_eq!((result.outcome, fewest.load(Ordering::Relaxed)), (Outcome::Evicted, 3));
-    assert_eq!(notices, ["the next pod is asked to leave when more are ready: 3 of 4 are"]);
+    assert_eq!(notices, ["waiting for ready pods before the next eviction: 3 of 4 ready"]);
 }
 
-/// No node has room for what the template asks for: one pod is lost to that, not all of them, and it is named.
+/// No node fits the template's request: the run loses one pod, not all of them.
 #[tokio::test(start_paused = true)]
-async fn a_run_that_evicts_in_vain_loses_one_pod() {
+async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let nodes = vec![NodeConfig::new("node-1", "2", "8Gi")];
     let manifest = CROWDED.replace("cpu: 500m", "cpu: 100m");
     let stage = Stage::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
@@ -408,9 +407,9 @@ async fn a_run_that_evicts_in_vain_loses_one_pod() {
     assert_eq!((result.exit_code, fewest.load(Ordering::Relaxed)), (4, 2), "{result:?}");
 }
 
-/// The place of a pod that was evicted counts until somebody has taken it.
+/// An evicted pod counts against its step until its replacement is ready.
 #[tokio::test(start_paused = true)]
-async fn a_run_does_not_pass_without_the_successor() {
+async fn a_run_does_not_pass_without_the_replacement_pod() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
     let stage = Stage::with(SandboxConfig { nodes, ..SandboxConfig::default() }, CROWDED, 3).await;
     shrink_and_fill(&stage).await;

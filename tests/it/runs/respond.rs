@@ -1,4 +1,4 @@
-//! Stories of responders on the embedded cluster: what `respond` does when its turn comes, through the product's own ports.
+//! `respond` scenarios on the sandbox, through the production clients.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -22,11 +22,11 @@ const MINUTE: Duration = Duration::from_mins(1);
 const FIRST: &str = "first.acme.io/x";
 const SECOND: &str = "second.acme.io/x";
 
-/// Work that takes a while, says a line, and ends as it was told to.
+/// A hook that prints a line, waits, and ends with the configured outcome.
 struct Labour {
     takes: Duration,
     ends: Ending,
-    /// What happened: `begin POD`, `end POD` or `stop POD`.
+    /// Entries of the form `begin POD`, `end POD` or `stop POD`.
     log: Mutex<Vec<String>>,
 }
 
@@ -41,9 +41,9 @@ impl Labour {
 }
 
 impl Hook for Labour {
-    async fn run(&self, job: &Job, said: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
+    async fn run(&self, job: &Job, output: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
         self.log("begin", job);
-        let _ = said.send(Line { text: "half way".to_owned(), aside: false });
+        let _ = output.send(Line { text: "half way".to_owned(), aside: false });
         tokio::select! {
             () = tokio::time::sleep(self.takes) => self.log("end", job),
             _ = stop => self.log("stop", job),
@@ -62,14 +62,14 @@ async fn stage(replicas: usize) -> Stage {
     Stage::with(config, &manifest, replicas).await
 }
 
-/// What a responder told from its beginning to its end.
+/// Everything that a responder emitted.
 struct Told {
     tally: Tally,
     turns: Vec<(DutyState, String)>,
     warnings: Vec<String>,
 }
 
-/// Answers until it is told to close.
+/// Runs a responder until shutdown.
 async fn respond(stage: &Stage, name: &str, hook: &impl Hook, closing: watch::Receiver<Closing>) -> Told {
     let connection = Connection::from_client(stage.sandbox.client(), NAMESPACE);
     let (told, warned) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
@@ -98,7 +98,7 @@ fn names(sandbox: &Sandbox) -> Vec<String> {
     pods.iter().map(|pod| pod["metadata"]["name"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Asks for the eviction of a pod.
+/// Creates an `EvictionRequest` for a pod.
 async fn request(sandbox: &Sandbox, pod: &str) {
     let uid = sandbox.view().get("pods", NAMESPACE, pod).unwrap()["metadata"]["uid"].clone();
     let spec = json!({"target": {"pod": {"name": pod, "uid": uid}}, "requester": "kapr.dev/cli", "intent": "Eviction"});
@@ -122,7 +122,7 @@ fn states(view: &View, pod: &str) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_responders_have_their_turns_one_after_the_other() {
+async fn two_responders_run_in_order() {
     let stage = stage(2).await;
     let pod = names(&stage.sandbox).remove(0);
     let (close, closing) = watch::channel(Closing::Open);
@@ -130,7 +130,7 @@ async fn two_responders_have_their_turns_one_after_the_other() {
     let story = async {
         request(&stage.sandbox, &pod).await;
         let first = |view: &View| states(view, &pod) == ["Completed", "Active", "Inactive"];
-        stage.sandbox.wait_until(31 * MINUTE, first).await.expect("more than 20 minutes, with signs of life");
+        stage.sandbox.wait_until(31 * MINUTE, first).await.expect("more than 20 minutes, with heartbeats");
         assert!(two.log.lock().unwrap().iter().all(|line| line.starts_with("begin")));
         let left = |view: &View| holds(view, &pod, "TargetEvicted");
         let view = stage.sandbox.wait_until(5 * MINUTE, left).await.expect("the evictor comes last");
@@ -144,8 +144,8 @@ async fn two_responders_have_their_turns_one_after_the_other() {
     );
     assert_eq!((first.tally.done, first.tally.left, first.warnings), (1, Vec::new(), Vec::new()));
     assert_eq!((second.tally.declined, second.tally.left, second.warnings), (1, Vec::new(), Vec::new()));
-    let said: Vec<DutyState> = first.turns.iter().map(|(state, _)| *state).collect();
-    assert_eq!(said, [DutyState::Begun, DutyState::Working, DutyState::Done]);
+    let reported: Vec<DutyState> = first.turns.iter().map(|(state, _)| *state).collect();
+    assert_eq!(reported, [DutyState::Begun, DutyState::Working, DutyState::Done]);
     assert!(!names(&stage.sandbox).contains(&pod));
     let refused: Vec<_> =
         stage.sandbox.requests().into_iter().filter(|seen| matches!(seen.status, 409 | 422)).collect();
@@ -153,32 +153,32 @@ async fn two_responders_have_their_turns_one_after_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn withdrawal_stops_the_work() {
+async fn a_withdrawal_stops_the_hook() {
     let stage = stage(1).await;
     let pod = names(&stage.sandbox).remove(0);
     let (close, closing) = watch::channel(Closing::Open);
-    let labour = Labour::new(30 * MINUTE, Ending::Done);
+    let hook = Labour::new(30 * MINUTE, Ending::Done);
     let story = async {
         request(&stage.sandbox, &pod).await;
         let half = |view: &View| eviction(view, &pod)["status"]["responders"][0]["message"] == "half way";
-        stage.sandbox.wait_until(MINUTE, half).await.expect("the line is there for all to see");
+        stage.sandbox.wait_until(MINUTE, half).await.expect("the line is in the status");
         let path = format!("/apis/lifecycle.k8s.io/v1alpha1/namespaces/{NAMESPACE}/evictionrequests/{pod}");
         let body = json!({"spec": {"intent": "Withdrawn"}}).to_string();
         stage.sandbox.request("PATCH", &path, "application/merge-patch+json", body.into()).await.unwrap();
         stage.sandbox.wait_until(MINUTE, |view| holds(view, &pod, "Failed")).await.expect("canceled");
-        while labour.log.lock().unwrap().len() < 2 {
+        while hook.log.lock().unwrap().len() < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         close.send(Closing::Finishing).unwrap();
     };
-    let (Told { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &labour, closing), story);
+    let (Told { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &hook, closing), story);
     assert_eq!((tally.stopped, tally.left), (1, Vec::new()));
-    assert_eq!(*labour.log.lock().unwrap(), [format!("begin {pod}"), format!("stop {pod}")]);
+    assert_eq!(*hook.log.lock().unwrap(), [format!("begin {pod}"), format!("stop {pod}")]);
     assert!(names(&stage.sandbox).contains(&pod), "it stays");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_process_that_ends_leaves_the_turn_to_the_next_one() {
+async fn a_new_process_continues_after_shutdown() {
     let stage = stage(1).await;
     let pod = names(&stage.sandbox).remove(0);
     request(&stage.sandbox, &pod).await;
@@ -196,16 +196,16 @@ async fn a_process_that_ends_leaves_the_turn_to_the_next_one() {
     let quick = Labour::new(MINUTE, Ending::Done);
     let next = async {
         let over = |view: &View| states(view, &pod) == ["Completed", "Active", "Inactive"];
-        stage.sandbox.wait_until(2 * MINUTE, over).await.expect("begun again and done");
+        stage.sandbox.wait_until(2 * MINUTE, over).await.expect("restarted and completed");
         close.send(Closing::Finishing).unwrap();
     };
     let (Told { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &quick, closing), next);
     assert_eq!((tally.done, tally.left), (1, Vec::new()));
 }
 
-/// Every second report is refused for the moment, of every other one the answer is lost: the end is known all the same.
+/// Reports alternately get a 503 or lose their response. Completion is still recorded.
 #[tokio::test(start_paused = true)]
-async fn reports_get_through_in_the_end() {
+async fn failed_reports_are_retried() {
     const TROUBLES: usize = 7;
     let stage = stage(1).await;
     let pod = names(&stage.sandbox).remove(0);
@@ -229,14 +229,14 @@ async fn reports_get_through_in_the_end() {
     })));
     request(&stage.sandbox, &pod).await;
     let (close, closing) = watch::channel(Closing::Open);
-    let labour = Labour::new(Duration::from_secs(2), Ending::Done);
+    let hook = Labour::new(Duration::from_secs(2), Ending::Done);
     let story = async {
         let over = |view: &View| states(view, &pod) == ["Completed", "Active", "Inactive"];
-        stage.sandbox.wait_until(5 * MINUTE, over).await.expect("its end is known");
+        stage.sandbox.wait_until(5 * MINUTE, over).await.expect("completion is recorded");
         close.send(Closing::Finishing).unwrap();
     };
-    let (told, ()) = tokio::join!(respond(&stage, FIRST, &labour, closing), story);
+    let (told, ()) = tokio::join!(respond(&stage, FIRST, &hook, closing), story);
     assert_eq!((told.tally.done, told.tally.left), (1, Vec::new()));
     assert_eq!(told.warnings.len(), TROUBLES, "{:?}", told.warnings);
-    assert_eq!(labour.log.lock().unwrap().len(), 2, "begun once");
+    assert_eq!(hook.log.lock().unwrap().len(), 2, "begun once");
 }

@@ -37,7 +37,7 @@ fn happens() -> impl Strategy<Value = Happens> {
 
 proptest! {
     #[test]
-    fn nothing_is_ever_refused_and_every_end_is_seen(story in proptest::collection::vec(happens(), 0..25)) {
+    fn every_write_is_valid_and_every_eviction_finishes(story in proptest::collection::vec(happens(), 0..25)) {
         let mut play = Play::begin(&[(A, 5000), (B, 4000)]);
         let who = |index: usize| [A, B, EVICTOR][index];
         for event in story {

@@ -135,7 +135,7 @@ impl Play {
                 return;
             }
         }
-        panic!("no end of writes: {:?}", self.eviction());
+        panic!("writes did not settle: {:?}", self.eviction());
     }
 
     /// Advances the clock one second at a time.

@@ -27,7 +27,7 @@ fn a_plain_pod_is_evicted_at_once() {
     assert_eq!(play.shape(), "D PodTerminal");
     let answered = play.world.requests().next().unwrap();
     assert!(answered.conditions.is_evicted() && answered.observed_generation == Some(1));
-    assert_eq!(play.case.wish, Wish::Leave, "the object is still there");
+    assert_eq!(play.case.wish, Wish::Leave, "the pod object still exists");
     play.remove_pod();
     play.settle();
     assert_eq!(play.case.wish, Wish::Over(Fate::Evicted));
@@ -50,7 +50,7 @@ fn a_request_whose_deletion_failed_is_deleted_again() {
 }
 
 #[test]
-fn responders_go_one_after_the_other_and_the_evictor_last() {
+fn responders_run_in_order_with_the_evictor_last() {
     let mut play = Play::begin(BOTH);
     assert_eq!(play.shape(), "AII AwaitingEviction");
     play.wait(10);
@@ -65,20 +65,20 @@ fn responders_go_one_after_the_other_and_the_evictor_last() {
 }
 
 #[test]
-fn silence_costs_the_turn_after_twenty_minutes() {
+fn a_responder_is_interrupted_after_twenty_silent_minutes() {
     let mut play = Play::begin(BOTH);
     play.jump(19 * 60 + 59);
     assert_eq!(play.shape(), "AII AwaitingEviction");
     play.report(A, false);
     play.settle();
     play.jump(19 * 60 + 59);
-    assert_eq!(play.shape(), "AII AwaitingEviction", "a heartbeat begins the time anew");
+    assert_eq!(play.shape(), "AII AwaitingEviction", "a heartbeat resets the deadline");
     play.jump(1);
     assert_eq!(play.shape(), "XAI AwaitingEviction");
 }
 
 #[test]
-fn who_deletes_the_pod_has_five_seconds_for_the_last_word() {
+fn the_final_report_has_five_seconds_after_pod_deletion() {
     for (completes, shape) in [(true, "DII PodDeleted"), (false, "XII PodDeleted")] {
         let mut play = Play::begin(BOTH);
         // A second requester keeps the Eviction from being garbage collected.
@@ -101,7 +101,7 @@ fn who_deletes_the_pod_has_five_seconds_for_the_last_word() {
 }
 
 #[test]
-fn a_pod_that_has_ended_before_is_not_asked_about() {
+fn a_terminated_pod_gets_no_request() {
     let mut play = Play::begin(&[]);
     play.world = World::default();
     let mut ended = pod(BOTH);
@@ -109,12 +109,12 @@ fn a_pod_that_has_ended_before_is_not_asked_about() {
     play.world.see_pod(ended, play.now);
     play.restart();
     play.settle();
-    assert_eq!(play.case.wish, Wish::Over(Fate::Ended { message: "it had ended by itself (Succeeded)".to_owned() }));
+    assert_eq!(play.case.wish, Wish::Over(Fate::Ended { message: "it had already terminated (Succeeded)".to_owned() }));
     assert_eq!(play.world.requests().count(), 0);
 }
 
 #[test]
-fn a_withdrawal_cancels_the_active_one() {
+fn a_withdrawal_cancels_the_active_responder() {
     let mut play = Play::begin(BOTH);
     play.report(A, true);
     play.settle();
@@ -147,7 +147,7 @@ fn another_requester_keeps_the_eviction_going() {
 }
 
 #[test]
-fn after_all_have_declined_it_begins_again() {
+fn a_new_eviction_starts_after_all_responders_decline() {
     let mut play = Play::begin(BOTH);
     play.blocked = true;
     for name in [A, B, EVICTOR] {
@@ -160,7 +160,7 @@ fn after_all_have_declined_it_begins_again() {
 }
 
 #[test]
-fn a_blocked_evictor_tries_less_and_less_often() {
+fn a_blocked_evictor_backs_off_exponentially() {
     let mut play = Play::begin(&[]);
     let began = play.now;
     play.world = World::default();
@@ -186,7 +186,7 @@ fn a_blocked_evictor_tries_less_and_less_often() {
 }
 
 #[test]
-fn a_driver_gives_way_to_another_one() {
+fn a_driver_yields_to_another_driver() {
     let mut play = Play::begin(BOTH);
     let mut eviction = play.eviction().unwrap().clone();
     let driver =
@@ -220,7 +220,7 @@ fn a_pod_in_a_scheduling_group_is_refused() {
 }
 
 #[test]
-fn a_request_that_somebody_else_takes_back_is_not_made_again() {
+fn an_externally_withdrawn_request_is_not_recreated() {
     for is_deleted in [true, false] {
         let mut play = Play::begin(BOTH);
         let mut own = play.world.requests().next().unwrap().clone();
@@ -233,7 +233,7 @@ fn a_request_that_somebody_else_takes_back_is_not_made_again() {
         assert!(play.step());
         assert_eq!(play.shape(), "CII CanceledDueToNoRequesters", "deleted: {is_deleted}");
         play.settle();
-        let message = "somebody else has withdrawn its eviction".to_owned();
+        let message = "its eviction request was withdrawn externally".to_owned();
         assert_eq!(play.case.wish, Wish::Over(Fate::Stays { message }));
         assert_eq!(play.world.requests().count(), 0);
     }
@@ -246,8 +246,8 @@ fn a_list_that_is_older_than_a_request_does_not_hide_it() {
     world.wrote_request(own.clone());
     world.list_requests(Vec::new());
     world.see_request(own.clone());
-    assert_eq!(world.requests().count(), 1, "it was younger than the list");
+    assert_eq!(world.requests().count(), 1, "the request is newer than the list");
     world.list_requests(Vec::new());
     world.see_request(own);
-    assert_eq!(world.requests().count(), 0, "a late answer does not bring back what was deleted");
+    assert_eq!(world.requests().count(), 0, "a late response does not restore a deleted object");
 }

@@ -75,7 +75,9 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             Answer::Wanted(wanted) => self.hear_workloads(now, wanted),
             Answer::Read(Ok(())) => self.sees_again(),
             Answer::Read(Err(ClusterError::Forbidden { .. })) if self.stopped.is_none() => {
-                self.stop(Stop::Refused { message: "the API server does not let us read".to_owned() });
+                self.stop(Stop::Refused {
+                    message: "permission to list pods or eviction requests was denied".to_owned(),
+                });
             }
             Answer::Read(Err(_)) => self.forbidden_since = Some(now),
         }
@@ -175,7 +177,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
             Err(error @ ClusterError::Unknown { .. }) => {
                 again = EVERY;
                 if !self.workloads.is_known {
-                    self.notice(Level::Warning, format!("{error}; nobody is asked to leave before that is known"));
+                    self.notice(Level::Warning, format!("{error}; evictions wait until the replica count is known"));
                 }
             }
         }
@@ -205,7 +207,7 @@ impl<L: Lifecycle + Sync> Loop<'_, L> {
         if !self.workloads.is_told && tell_at <= now {
             self.workloads.is_told = true;
             let (ready, expected) = self.crowd.ready_of();
-            let short = format!("the next pod is asked to leave when more are ready: {ready} of {expected} are");
+            let short = format!("waiting for ready pods before the next eviction: {ready} of {expected} ready");
             let message = std::iter::once(short).chain(self.crowd.unschedulable()).collect::<Vec<_>>().join("; ");
             self.notice(Level::Info, message);
         }

@@ -1,5 +1,5 @@
-//! The cases that a driver of evictions decides, each with what the Evictions of the pod go through. On a real cluster the
-//! API server checks every write; none may be refused. Hours pass on the sandbox only.
+//! Drive-mode scenarios and the Eviction states that they produce. The API server must accept every write. Cases that
+//! take hours run only on the sandbox.
 
 mod play;
 
@@ -40,7 +40,7 @@ pub async fn a_plain_pod(cluster: &Cluster) {
     assert_eq!(answer["observedGeneration"], 1);
 }
 
-/// By priority, then by domain from the top; the next one begins in the write that ends the one before it.
+/// Responders are ordered by priority, then by domain. One write completes a responder and activates the next.
 pub async fn order_of_responders(cluster: &Cluster) {
     let names = ["z.acme.com/a", "acme.com/z", "a.acme.com/z", "a.acme.com/b", "acme.io/a", "acme.dev/a"];
     let equal = names.map(|name| (name, 5000)).into_iter().chain([(A, 1001), (B, 1002)]).collect::<Vec<_>>();
@@ -54,7 +54,7 @@ pub async fn order_of_responders(cluster: &Cluster) {
     let others = begun["status"]["responders"].as_array().expect("a list")[1..].iter();
     assert!(others.into_iter().all(|one| one["startTime"].is_null()));
     for name in &expected[..8] {
-        // Without a word before: who has nothing to do says so at once.
+        // A responder may complete without an earlier heartbeat.
         play.complete(name).await;
     }
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
@@ -63,7 +63,7 @@ pub async fn order_of_responders(cluster: &Cluster) {
     assert_eq!(shapes[..9], turns.collect::<Vec<_>>());
 }
 
-/// Twenty minutes without a sign cost the turn; a sign begins them anew.
+/// A responder is interrupted 20 minutes after its start or last heartbeat.
 pub async fn silence(cluster: &Cluster) {
     let play = Play::begin(cluster, with_responders(BOTH)).await;
     let driver = play.drive();
@@ -77,8 +77,8 @@ pub async fn silence(cluster: &Cluster) {
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
 }
 
-/// The active responder deletes the pod itself, and has five seconds for its last word.
-pub async fn who_deletes_the_pod(cluster: &Cluster) {
+/// The active responder deletes the pod itself, then has five seconds for its final report.
+pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
     for (name, speaks) in [("speaks", true), ("silent", false)] {
         let mut pod = with_responders(BOTH);
         pod["metadata"]["name"] = name.into();
@@ -104,7 +104,7 @@ pub async fn who_deletes_the_pod(cluster: &Cluster) {
     }
 }
 
-pub async fn a_pod_that_ends_by_itself(cluster: &Cluster) {
+pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
     let mut pod = with_responders(BOTH);
     pod["spec"]["restartPolicy"] = "Never".into();
     pod["spec"]["containers"][0]["command"] = json!(["sleep", "5"]);
@@ -113,13 +113,13 @@ pub async fn a_pod_that_ends_by_itself(cluster: &Cluster) {
     let driver = play.drive();
     play.shape("pod-1-web AII").await;
     let result = driver.end().await;
-    let message = "it had ended by itself (Succeeded)".to_owned();
+    let message = "it had already terminated (Succeeded)".to_owned();
     assert_eq!((result.outcome, &result.pods[0].fate), (Outcome::Evicted, &Fate::Ended { message }));
     let end = play.shape("pod-1-web XII evicted").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "PodTerminal");
 }
 
-/// Each refusal doubles the wait; the pod goes with the first try after the budget.
+/// The backoff doubles with each rejection. The first attempt after the PDB is deleted succeeds.
 pub async fn a_budget(cluster: &Cluster) {
     let tries = if cluster.sandbox.is_some() { 9 } else { 3 };
     let play = Play::begin(cluster, with_responders(&[])).await;
@@ -136,23 +136,23 @@ pub async fn a_budget(cluster: &Cluster) {
         };
         said.push(play.until(&words, says).await);
     }
-    // The first state with a number has the time of the try; later ones repeat it as signs of life.
+    // The first state with an attempt count has that attempt's time; later ones are heartbeats.
     let first = &said[0]["status"]["responders"][0]["startTime"];
     let third = &said[2]["status"]["responders"][0]["heartbeatTime"];
-    // 5 and 10 seconds; a busy API server may ask for more patience.
+    // 5 s + 10 s of backoff, or more if a busy API server sends Retry-After.
     assert!((14..40).contains(&seconds_between(first, third)), "{first} {third}");
     let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/all", cluster.namespace);
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
     let end = play.shape("pod-1-web D evicted").await;
     let last = &said[tries - 1]["status"]["responders"][0]["heartbeatTime"];
     let wait = seconds_between(last, &end["status"]["responders"][0]["completionTime"]);
-    // 20 s after the third refusal, never more than 10 minutes.
+    // 20 s after the third rejection, capped at 10 minutes.
     let expected = if tries == 3 { 19..30 } else { 400..620 };
     assert!(expected.contains(&wait), "{wait}");
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
 }
 
-/// Nobody has deleted the pod: it begins again with the first one.
+/// If all responders complete and the pod still exists, a new Eviction starts.
 pub async fn all_decline(cluster: &Cluster) {
     let play = Play::begin(cluster, with_responders(BOTH)).await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
@@ -178,10 +178,10 @@ pub async fn all_decline(cluster: &Cluster) {
     assert_eq!(play.shapes(), expected);
 }
 
-/// One of two requesters changes nothing; the last one cancels, in one write.
+/// The eviction is canceled, in one write, only when the last requester withdraws.
 pub async fn requesters_come_and_go(cluster: &Cluster) {
     let play = Play::begin(cluster, with_responders(BOTH)).await;
-    // Under a responder's name.
+    // A requester with a responder's name.
     play.request("second", A, "Eviction").await;
     let driver = play.drive();
     play.complete(A).await;
@@ -200,7 +200,7 @@ pub async fn requesters_come_and_go(cluster: &Cluster) {
 }
 
 /// After a withdrawal the next Eviction begins with the first responder, for old and new requesters.
-pub async fn wanted_again(cluster: &Cluster) {
+pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
     let play = Play::begin(cluster, with_responders(BOTH)).await;
     play.request("second", SECOND, "Withdrawn").await;
     let driver = play.drive();
@@ -218,27 +218,27 @@ pub async fn wanted_again(cluster: &Cluster) {
     let answer = play.answer("second").await;
     assert_eq!((&answer["observedGeneration"], &answer["conditions"][0]["status"]), (&json!(2), &json!("False")));
     driver.interrupt();
-    // The other one wants it still: the turn of its responder goes on.
+    // The other requester has not withdrawn, so the responder stays active.
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
     let mut second = play.shapes().into_iter().filter(|shape| shape.starts_with("pod-2-web "));
     assert_eq!(second.next_back().as_deref(), Some("pod-2-web DAI"));
 }
 
-/// Who deletes the only request takes the eviction back. Whether the responder hears of it before the garbage collector
-/// has taken the Eviction is a race; `core::eviction` has a test for its being told.
+/// Deleting the only request withdraws the eviction. Canceling the responder races with garbage collection, so
+/// `core::eviction` tests that instead.
 pub async fn deleted_request(cluster: &Cluster) {
     let play = Play::begin(cluster, with_responders(BOTH)).await;
     let driver = play.drive();
     let begun = play.shape("pod-1-web AII").await;
     play.forget(begun["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
-    let message = "somebody else has withdrawn its eviction".to_owned();
+    let message = "its eviction request was withdrawn externally".to_owned();
     assert_eq!(driver.end().await.pods[0].fate, Fate::Stays { message });
     assert!(play.shapes().iter().all(|shape| shape.starts_with("pod-1-web ")), "{:?}", play.shapes());
     assert!(cluster.get("web").await["metadata"]["deletionTimestamp"].is_null());
 }
 
-/// One that is there is taken over; a second one is rejected.
-pub async fn evictions_made_by_hand(cluster: &Cluster) {
+/// An existing Eviction is adopted, and a duplicate is failed.
+pub async fn manually_created_evictions(cluster: &Cluster) {
     let play = Play::begin(cluster, with_responders(BOTH)).await;
     let target = json!({"target": {"pod": {"name": "web", "uid": play.target.uid}}});
     apply(cluster, "first", "hand", json!({"spec": target})).await.expect("an Eviction");
@@ -254,7 +254,7 @@ pub async fn evictions_made_by_hand(cluster: &Cluster) {
     assert!(play.shapes().iter().all(|shape| !shape.starts_with("pod-")), "{:?}", play.shapes());
 }
 
-/// A hundred are remembered, those who want it first.
+/// `status.requesters` holds at most 100 entries, with active requesters first.
 pub async fn many_requesters(cluster: &Cluster) {
     let play = Play::begin(cluster, with_responders(BOTH)).await;
     for number in 0..101 {
@@ -270,8 +270,8 @@ pub async fn many_requesters(cluster: &Cluster) {
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
 }
 
-/// Who asks for a pod that is gone by now gets nothing done to its successor, and nothing is asked of anybody.
-pub async fn another_pod_of_that_name(cluster: &Cluster) {
+/// Evicting a deleted pod creates no Eviction and leaves a new pod of the same name alone.
+pub async fn a_reused_pod_name(cluster: &Cluster) {
     let mut play = Play::begin(cluster, with_responders(BOTH)).await;
     play.target.uid = PodUid::new("11111111-1111-4111-8111-111111111111");
     assert_eq!(play.drive().end().await.outcome, Outcome::Evicted);

@@ -1,4 +1,4 @@
-//! A pod that kapr makes leave as its driver, on any cluster: what its Evictions went through, and others who take part.
+//! A fixture that evicts a pod in drive mode, records the Eviction states and acts as responders and other requesters.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::contract::cluster::{Cluster, PATIENCE, burstable, pod};
 use crate::contract::lifecycle::{apply, named, path, report};
 use crate::mortal::{Mortal, process_until};
 
-/// Somebody else who wants the pod to leave.
+/// A second requester.
 pub const SECOND: &str = "second.example.com/x";
 
 pub struct Play<'a> {
@@ -30,14 +30,14 @@ pub struct Play<'a> {
     states: watch::Receiver<Vec<Value>>,
 }
 
-/// A process of kapr at work.
+/// A running kapr eviction.
 pub struct Driver {
     stop: mpsc::UnboundedSender<Stop>,
     task: JoinHandle<EvictResult>,
     port: Arc<Mortal>,
 }
 
-/// A pod `web` with these responders, the first one first.
+/// A pod named `web` with these responders.
 pub fn with_responders(names: &[(&str, i32)]) -> Value {
     let responder = |(name, priority): &(&str, i32)| json!({"name": name, "priority": priority});
     let mut pod = pod("web", burstable());
@@ -63,7 +63,7 @@ impl<'a> Play<'a> {
         Self { cluster, target, states }
     }
 
-    /// kapr makes the pod leave.
+    /// Starts evicting the pod in drive mode.
     pub fn drive(&self) -> Driver {
         let connection = Connection::from_client(self.cluster.client.clone(), &self.cluster.namespace);
         let port = Arc::new(Mortal::immortal(KubeLifecycle::new(&connection, "kubectl-kapr")));
@@ -76,14 +76,14 @@ impl<'a> Play<'a> {
         Driver { stop, task, port }
     }
 
-    /// Waits until an Eviction is, or was, as wished.
-    pub async fn until(&self, what: &str, wish: impl Fn(&Value) -> bool) -> Value {
-        // Hours pass at once where time can be moved.
+    /// Waits until any recorded Eviction state satisfies the predicate.
+    pub async fn until(&self, what: &str, predicate: impl Fn(&Value) -> bool) -> Value {
+        // The sandbox's paused clock makes a long timeout free.
         let patience = if self.cluster.sandbox.is_some() { PATIENCE * 400 } else { PATIENCE };
         let mut states = self.states.clone();
-        let seen = tokio::time::timeout(patience, states.wait_for(|states| states.iter().any(&wish))).await;
+        let seen = tokio::time::timeout(patience, states.wait_for(|states| states.iter().any(&predicate))).await;
         let Ok(Ok(states)) = seen else { panic!("not seen: {what}; the Evictions were {:#?}", self.shapes()) };
-        states.iter().rfind(|state| wish(state)).cloned().expect("it was seen")
+        states.iter().rfind(|state| predicate(state)).cloned().expect("it was seen")
     }
 
     /// Waits for this shape and returns the state that had it.
@@ -91,7 +91,7 @@ impl<'a> Play<'a> {
         self.until(wanted, |state| shape(state) == wanted).await
     }
 
-    /// What the Evictions of the namespace went through.
+    /// The distinct Eviction states observed so far.
     pub fn shapes(&self) -> Vec<String> {
         let mut shapes = self.states.borrow().iter().map(shape).collect::<Vec<_>>();
         shapes.retain(|shape| shape.contains(' '));
@@ -99,27 +99,27 @@ impl<'a> Play<'a> {
         shapes
     }
 
-    /// A responder says something in the Eviction where it is its turn. Returns the time that it said.
+    /// Waits until responder `name` is active, then reports `fields`. Returns the timestamp used.
     pub async fn say(&self, name: &str, fields: impl Fn(&str) -> Value) -> String {
         let is_its_turn = |state: &Value| {
             let turns = state["status"]["targetResponders"].as_array().into_iter().flatten();
             turns.into_iter().any(|turn| turn["name"] == name && turn["state"] == "Active")
         };
-        let eviction = self.until(&format!("the turn of {name}"), is_its_turn).await;
+        let eviction = self.until(&format!("{name} to be active"), is_its_turn).await;
         let path = format!("{}/status", eviction["metadata"]["name"].as_str().expect("a name"));
-        // Forced, because the evictor's entry is kapr's own.
+        // Forced, because kapr owns the evictor's entry.
         let manager = format!("{}&force=true", name.replace('/', "-"));
         let now = in_seconds(self.cluster.clock.now());
-        apply(self.cluster, &path, &manager, report(name, fields(&now))).await.expect("it is its turn");
+        apply(self.cluster, &path, &manager, report(name, fields(&now))).await.expect("the responder is active");
         now
     }
 
-    /// It says that it is done.
+    /// Reports completion as responder `name`.
     pub async fn complete(&self, name: &str) {
         self.say(name, |now| json!({"completionTime": now, "heartbeatTime": now})).await;
     }
 
-    /// Somebody else's request.
+    /// Creates another requester's `EvictionRequest`.
     pub async fn request(&self, name: &str, requester: &str, intent: &str) {
         let pod = json!({"name": self.target.name, "uid": self.target.uid});
         let spec = json!({"target": {"pod": pod}, "requester": requester, "intent": intent});
@@ -137,7 +137,7 @@ impl<'a> Play<'a> {
         self.cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
     }
 
-    /// What a request was told.
+    /// A request's status.
     pub async fn answer(&self, name: &str) -> Value {
         let path = self.request_path(name);
         let found = self.cluster.send("GET", &path, "application/json", &Value::Null).await;
@@ -154,7 +154,7 @@ impl Driver {
         self.stop.send(Stop::Interrupted { signal: 2 }).expect("it runs");
     }
 
-    /// Its result. No write may have been refused.
+    /// Waits for the result and asserts that no write was rejected.
     pub async fn end(self) -> EvictResult {
         let result = tokio::time::timeout(PATIENCE, self.task).await.expect("it ends").expect("it does not panic");
         assert_eq!(self.port.refused(), Vec::<String>::new());
@@ -162,7 +162,7 @@ impl Driver {
     }
 }
 
-/// As the API stores it.
+/// Truncates to seconds, as the API does.
 fn in_seconds(at: jiff::Timestamp) -> String {
     Timestamp::from_second(at.as_second()).expect("a time").to_string()
 }
@@ -172,8 +172,8 @@ pub fn seconds_between(from: &Value, to: &Value) -> i64 {
     time(to) - time(from)
 }
 
-/// `pod-1-web DAI`: a letter for each responder in its order (Inactive, Active, `D`one, `X` interrupted, Canceled), then the
-/// reason why it is over. Only the name before it has begun.
+/// `pod-1-web DAI`: the name, one letter per responder (`I` inactive, `A` active, `D` completed, `X` interrupted, `C`
+/// canceled), then the final reason, if any.
 pub fn shape(eviction: &Value) -> String {
     let letter = |turn: &Value| match turn["state"].as_str() {
         Some("Completed") => 'D',
@@ -186,7 +186,7 @@ pub fn shape(eviction: &Value) -> String {
     let conditions = status["conditions"].as_array().into_iter().flatten();
     let over = conditions.into_iter().find(|condition| condition["status"] == "True");
     let over = over.map(|condition| match condition["type"].as_str() {
-        // Which of the two depends on how fast a watch was.
+        // The reason is PodDeleted or PodTerminal, depending on watch timing.
         Some("TargetEvicted") => "evicted".to_owned(),
         _ => condition["reason"].as_str().unwrap_or_default().to_owned(),
     });

@@ -1,4 +1,4 @@
-//! Budgets, dry runs, and clusters without the lifecycle API.
+//! PDBs, dry runs and clusters without the lifecycle API.
 
 use rstest::rstest;
 use serde_json::json;
@@ -16,10 +16,10 @@ fn budget(needed: usize) -> serde_json::Value {
     })
 }
 
-/// Named while it blocks; once it is gone, the next try gets through.
+/// The blocking PDB is reported, and the next attempt after its deletion succeeds.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_budget_that_allows_none(#[values(V1_38, V1_37, V1_34)] version: Version) {
+fn a_blocking_budget_is_reported(#[values(V1_38, V1_37, V1_34)] version: Version) {
     let place = Place::open(version, "budget");
     let pods = place.start(&deployment("web", 2), 2);
     place.apply(&budget(2));
@@ -35,7 +35,7 @@ fn a_budget_that_allows_none(#[values(V1_38, V1_37, V1_34)] version: Version) {
     assert!(place.pods("web").iter().all(|pod| pod.uid != pods[0].uid));
 }
 
-/// The client library's own call loses the dry run on the way, and deletes.
+/// Guards against kube's `evict`, which drops the dry-run option and deletes the pod.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_dry_run_deletes_nothing(#[values(V1_38, V1_37, V1_34)] version: Version) {
@@ -47,7 +47,7 @@ fn a_dry_run_deletes_nothing(#[values(V1_38, V1_37, V1_34)] version: Version) {
     assert_eq!(answers.collect::<Vec<_>>(), ["would be deleted", "would be deleted"]);
     place.apply(&budget(2));
     let ran = place.kapr(&["evict", "deployment/web", "--dry-run=server"]).expect(0);
-    assert!(ran.stdout.contains("web: 0 may leave, 2 healthy of 2 needed"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("web: 0 allowed, 2 healthy of 2 needed"), "{}", ran.stdout);
     let now = place.pods("web");
     assert!(now.iter().zip(&pods).all(|(now, before)| now.uid == before.uid) && now.len() == 2);
 }

@@ -1,5 +1,5 @@
-//! The real controllers of Kubernetes 1.38: what they write is what a driver has to write, and they take over whenever they
-//! come. Each test starts them for itself, so these run alone.
+//! The real Kubernetes 1.38 eviction controllers: drive mode must write what they write, and yield when they start.
+//! Each test starts the controllers, so these tests run exclusively.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::e2e::{Place, wait_for};
 
 const C: &str = "c.example.com/x";
 
-/// The controllers at work, as long as it lives.
+/// Runs the controllers until dropped.
 struct Controllers<'a>(&'a Place);
 
 impl<'a> Controllers<'a> {
@@ -30,13 +30,13 @@ impl Drop for Controllers<'_> {
     }
 }
 
-/// Three pods: one without responders, one with two that say they are done, one whose eviction is withdrawn. Returns what is
-/// left in the cluster, by kind and name.
-fn three_stories(place: &Place, mode: &str) -> BTreeMap<String, Value> {
+/// Evicts three pods: one without responders, one with two that complete, and one whose eviction is withdrawn. Returns
+/// the remaining objects by kind and name.
+fn three_evictions(place: &Place, mode: &str) -> BTreeMap<String, Value> {
     let pods = [("plain", &[][..]), ("two", &[A, B][..]), ("stays", &[C][..])];
     for (name, responders) in &pods {
         let mut manifest = pod(name, responders);
-        // The controllers act on the second requester's wish at once: it has to be there still when kapr asks for it.
+        // The controllers act on the second request at once, and the pod must still exist when kapr starts.
         manifest["spec"]["terminationGracePeriodSeconds"] = 10.into();
         place.apply(&manifest);
     }
@@ -48,7 +48,7 @@ fn three_stories(place: &Place, mode: &str) -> BTreeMap<String, Value> {
     let (plain, two, mut stays) = (evict("plain"), evict("two"), evict("stays"));
     place.complete(A);
     place.complete(B);
-    stays.wait_event("the responder at work", |event| event["state"] == "Responding");
+    stays.wait_event("the responder to be active", |event| event["state"] == "Responding");
     place.kubectl(&[
         "patch",
         "evictionrequest",
@@ -78,29 +78,29 @@ fn three_stories(place: &Place, mode: &str) -> BTreeMap<String, Value> {
     })
 }
 
-/// Labels, owners, status and who wrote what.
+/// Compares labels, owners, status and field ownership.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_driven_eviction_ends_like_theirs(#[values(V1_37)] version: Version) {
+fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
     let place = Place::alone(version, "theirs");
     let controllers = Controllers::start(&place);
-    let theirs = three_stories(&place, "--mode=request");
+    let theirs = three_evictions(&place, "--mode=request");
     drop(controllers);
     let place = Place::alone(version, "ours");
-    let ours = three_stories(&place, "--mode=drive");
+    let ours = three_evictions(&place, "--mode=drive");
     for (name, theirs) in &theirs {
         assert_eq!(&ours[name], theirs, "{name}\nours:   {:#}\ntheirs: {theirs:#}", ours[name]);
     }
 }
 
-/// They come while kapr drives: it notices and only follows from then on.
+/// If the controllers start while kapr drives, kapr switches to request mode.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn they_take_over(#[values(V1_37)] version: Version) {
+fn the_controllers_take_over(#[values(V1_37)] version: Version) {
     let place = Place::alone(version, "handover");
     place.start_pod(&pod("web", &[A, B]));
     let mut running = place.spawn(&["evict", "pod/web", "--mode=drive", "--yes", "-o=json", "-v=6"]);
-    running.wait_event("the first one at work", |event| event["state"] == "Responding");
+    running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     let _controllers = Controllers::start(&place);
     place.complete(A);
     place.complete(B);
@@ -110,7 +110,7 @@ fn they_take_over(#[values(V1_37)] version: Version) {
     assert_eq!(refused(&ran.stderr), Vec::<String>::new());
 }
 
-/// A budget stands in the way of the controllers' evictor, and is named all the same. Asking again is what wakes it up.
+/// The PDB that blocks the controllers' evictor is reported in request mode too.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_blocked_eviction_is_explained(#[values(V1_37)] version: Version) {

@@ -1,5 +1,5 @@
-//! `kill -9` after writes of a driven eviction, on the real API: the next process finds what is there and comes to the same
-//! end. Every moment, before and after each write, is tried on the sandbox (`runs::evictions`).
+//! Crash recovery in drive mode on a real API server: after a kill, the next process reaches the same final state.
+//! `runs::evictions` covers every crash point on the sandbox.
 
 use futures::future::join_all;
 use kapr::clock::SystemClock;
@@ -17,12 +17,12 @@ use crate::e2e::Version::{self, V1_37};
 use crate::e2e::{Place, wait_for};
 use crate::mortal::{Moment, Mortal, killed, process};
 
-/// The request, the Eviction, its beginning, the deletion, the last word, the end; and one that nobody interrupts.
+/// Crash after these writes: request, Eviction, first status, deletion, final report, final status. 99 never crashes.
 const MOMENTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_process_that_dies_after_a_write(#[values(V1_37)] version: Version) {
+fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
     let place = Place::open(version, "crashes");
     let names = MOMENTS.map(|moment| format!("web-{moment}"));
     for name in &names {
@@ -54,7 +54,7 @@ fn a_process_that_dies_after_a_write(#[values(V1_37)] version: Version) {
         join_all(MOMENTS.into_iter().zip(&targets).map(one)).await;
     });
 
-    // Every one ended like the last one.
+    // Every final state must equal that of the uninterrupted eviction.
     let ends = names.iter().map(|name| {
         wait_for("the end without the first requester", || {
             let eviction = place.get(&["eviction", &format!("pod-1-{name}"), "--show-managed-fields"]);

@@ -1,4 +1,4 @@
-//! A cluster that has the API and no controllers: kapr does their work.
+//! Drive mode on a cluster that has the lifecycle API but no controllers.
 
 use rstest::rstest;
 use serde_json::Value;
@@ -10,8 +10,7 @@ use crate::e2e::{Place, wait_for};
 
 const DRIVE: [&str; 4] = ["--mode=drive", "--yes", "-o=json", "-v=6"];
 
-/// Writes that broke a rule of the API server. One that builds on an older version (409) breaks none: somebody else wrote
-/// in between, and it is asked for again.
+/// The writes that the API server rejected. Conflicts (409) are expected and retried, so they are excluded.
 pub fn refused(log: &str) -> Vec<String> {
     let status = |line: &&str| line.split(' ').nth(2).is_some_and(|status| status.starts_with('4') && status != "409");
     let written = |line: &&str| line.contains("https://") && !line.starts_with("GET ");
@@ -24,7 +23,7 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
     let place = Place::open(version, "driven");
     place.start_pod(&pod("web", &[A, B]));
     let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
-    running.wait_event("the first one at work", |event| event["state"] == "Responding");
+    running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     place.complete(A);
     place.complete(B);
     let ran = running.end().expect(0);
@@ -48,10 +47,10 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
     wait_for("the garbage collector", || (place.requests().is_empty() && place.evictions().is_empty()).then_some(()));
 }
 
-/// This version has no controllers, so nobody is waited for.
+/// On 1.37, auto mode drives at once instead of waiting for controllers.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn it_drives_by_itself(#[values(V1_37)] version: Version) {
+fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
     let place = Place::open(version, "silence");
     place.start_pod(&pod("web", &[]));
     let ran = place.kapr(&["evict", "pod/web", "--yes", "-o=json"]).expect(0);
@@ -64,7 +63,7 @@ fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
     let place = Place::open(version, "withdrawn");
     place.start_pod(&pod("web", &[A]));
     let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
-    running.wait_event("the first one at work", |event| event["state"] == "Responding");
+    running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     running.signal("INT");
     let ran = running.end().expect(130);
     assert_eq!(refused(&ran.stderr), Vec::<String>::new());
@@ -75,11 +74,10 @@ fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
     wait_for("the garbage collector", || (place.requests().is_empty() && place.evictions().is_empty()).then_some(()));
 }
 
-/// The name of a StatefulSet's pod is used again at once: the new one is not touched. One pod at a time leaves, the next one
-/// when the successor is ready.
+/// A StatefulSet's replacement pod reuses the name and must not be evicted. The next eviction waits until it is ready.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_successor_of_the_same_name_stays(#[values(V1_37)] version: Version) {
+fn a_replacement_with_the_same_name_is_not_evicted(#[values(V1_37)] version: Version) {
     let place = Place::open(version, "successor");
     let before = place.start(&workload("StatefulSet", "db", 2, vec![container("app")]), 2);
     let ran = place.kapr(&[&["evict", "statefulset/db"], &DRIVE[..]].concat()).expect(0);

@@ -1,5 +1,5 @@
-//! `evict` on real clusters. What needs the API alone runs beside the other tests; what needs the controllers of
-//! Kubernetes 1.38 (`controllers.rs`) starts them for itself and runs alone, because every namespace would notice.
+//! `evict` on real clusters. The tests in `controllers` run exclusively, because the controllers affect every
+//! namespace.
 
 mod budget;
 mod controllers;

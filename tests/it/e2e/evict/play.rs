@@ -1,4 +1,4 @@
-//! Pods with responders, responders played through kubectl, and final objects made comparable.
+//! Eviction test helpers: pods with responders, responder reports through kubectl, and object normalization.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::e2e::{Place, wait_for};
 pub const A: &str = "a.example.com/x";
 pub const B: &str = "b.example.com/x";
 
-/// A pod of its own with responders, the first one first. Ends at once when it is deleted.
+/// A bare pod with these responders, in activation order, that terminates quickly.
 pub fn pod(name: &str, responders: &[&str]) -> Value {
     let responder = |(index, name): (usize, &&str)| json!({"name": name, "priority": 9000 - index});
     let responders = responders.iter().enumerate().map(responder);
@@ -40,7 +40,7 @@ impl Place {
         self.get(&["evictionrequests", "--show-managed-fields"])["items"].as_array().unwrap().clone()
     }
 
-    /// Somebody else wants the pod to leave, too: then the Eviction stays to be looked at when kapr is done.
+    /// Adds a second request, which keeps the Eviction from being garbage collected when kapr finishes.
     pub fn second_requester(&self, pod: &str, uid: &str) {
         let target = json!({"pod": {"name": pod, "uid": uid}});
         self.apply(&json!({
@@ -51,9 +51,9 @@ impl Place {
         }));
     }
 
-    /// Waits for the turn of a responder and lets it say that it is done.
+    /// Waits until a responder is active, then reports its completion.
     pub fn complete(&self, responder: &str) {
-        let eviction = wait_for(&format!("the turn of {responder}"), || {
+        let eviction = wait_for(&format!("{responder} to be active"), || {
             self.evictions().into_iter().find(|eviction| {
                 let all = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
                 all.iter().any(|entry| entry["name"] == responder && entry["state"] == "Active")
@@ -73,13 +73,13 @@ impl Place {
     }
 }
 
-/// Which of our field managers stands for which of the controllers'.
+/// kapr's field managers and their controller equivalents.
 const MANAGERS: [(&str, &str); 2] = [
     ("kapr-evictionrequest-controller", "evictionrequest-controller"),
     ("kapr-imperative-evictor", "imperative-eviction-responder-controller"),
 ];
 
-/// An object without what differs between any two evictions: UIDs, versions, times.
+/// Normalizes an object for comparison: removes UIDs, versions and timestamps.
 pub fn comparable(object: &Value) -> Value {
     let mut object = object.clone();
     let metadata = object["metadata"].as_object_mut().unwrap();
@@ -96,7 +96,7 @@ pub fn comparable(object: &Value) -> Value {
         }
         fields.sort_by_key(|entry| format!("{}{}", entry["manager"], entry["subresource"]));
     }
-    // Whoever came in the same second is sorted by name, which is another one each time.
+    // Requests created in the same second are ordered by name, which varies between runs.
     if let Some(requesters) = object["status"]["requesters"].as_array_mut() {
         requesters.sort_by_key(|requester| requester["name"].to_string());
     }
@@ -104,8 +104,8 @@ pub fn comparable(object: &Value) -> Value {
     object
 }
 
-/// What depends on how fast a watch was: whether the kubelet's last word was seen before the pod was gone, and whether the
-/// evictor's first message was read before its second one was written.
+/// Differences caused by watch timing: whether the terminal phase was seen before the deletion, and whether the
+/// evictor's first message was read before it wrote the second.
 const RACES: [(&str, &str); 4] = [
     ("PodDeleted", "PodTerminal"),
     ("Target pod has been deleted.", "Pod has reached terminal state."),
@@ -116,7 +116,7 @@ const RACES: [(&str, &str); 4] = [
 fn plain(value: &mut Value) {
     match value {
         Value::Object(map) => {
-            // Owners are named in the fields by their UID.
+            // managedFields keys owners by UID.
             let keys = map.keys().filter(|key| key.starts_with("k:{\"uid\"")).cloned().collect::<Vec<_>>();
             for key in keys {
                 let fields = map.remove(&key).unwrap();
