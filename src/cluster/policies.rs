@@ -1,5 +1,5 @@
-//! The port to admission policies, and the dry runs that show whether they act. Refusals are answers.
-//! May not: decide what a policy says, or whether one is needed.
+//! The client for admission policies, and the dry runs that verify them. `core` decides what the policies contain and
+//! when they are needed.
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
@@ -16,23 +16,23 @@ use super::{ClusterError, KubeCluster, explain};
 use crate::core::persist::{Draft, Form, Installed, Probe, Template, name_of};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// The server, or an admission plugin, said no: asking again does not help.
+/// A permanent rejection by the API server or an admission plugin.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refused(pub String);
 
-/// An answer that may be a refusal; an error means that nobody knows, or that a right is missing.
+/// The inner error is a rejection. The outer one is an unknown outcome or a missing permission.
 pub type Asked<'a, T> = BoxFuture<'a, Result<Result<T, Refused>, ClusterError>>;
 
-/// What persistence needs of a cluster.
+/// The cluster operations that persistence needs.
 pub trait Policies: Send + Sync {
-    /// The template of a workload; `None` when there is none of that name.
+    /// A workload's template; `None` if the workload does not exist.
     fn template<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<Template>, ClusterError>>;
 
-    /// What admission makes of a change of the template. Stores nothing.
+    /// Dry-runs a template patch and returns the template after admission.
     fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> Asked<'a, Template>;
 
-    /// A pod that is born from this template now, as the server admits it. Stores nothing. `owner`: the UID of the object
-    /// that would own it. `instead`: blocks that it has instead of those of the template.
+    /// Dry-runs the creation of a pod from the template and returns it after admission. `owner` is the UID of its
+    /// controller; `instead` overrides the template's resource blocks.
     fn born<'a>(
         &'a self,
         workload: &'a WorkloadRef,
@@ -40,28 +40,28 @@ pub trait Policies: Send + Sync {
         instead: Option<&'a Template>,
     ) -> Asked<'a, Template>;
 
-    /// The policies that were made for a workload, or all of ours.
+    /// The kapr policies of one workload, or of all.
     fn installed<'a>(
         &'a self,
         workload: Option<&'a WorkloadRef>,
     ) -> BoxFuture<'a, Result<Vec<Installed>, ClusterError>>;
 
-    /// Whether one list for many workloads showed a moment ago that this one had no policies.
+    /// Whether a recent shared list showed no policies for this workload.
     fn had_none<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, bool> {
         std::future::ready(false).boxed()
     }
 
-    /// Writes a policy and its binding, whether or not they are there.
+    /// Creates or updates a policy and its binding.
     fn put<'a>(&'a self, draft: &'a Draft) -> Asked<'a, ()>;
 
-    /// Removes a binding and its policy, in this order. What is not there is removed.
+    /// Deletes a binding, then its policy. Missing objects are ignored.
     fn remove<'a>(&'a self, form: Form, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>>;
 }
 
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by=kubectl-kapr";
 
-/// The policies or the bindings of a form.
+/// The request builder for policies of this type, or for their bindings.
 fn registry(form: Form, bindings: bool) -> Calls {
     let kind = match form {
         Form::Template | Form::Pods => "mutatingadmissionpolic",
@@ -70,7 +70,7 @@ fn registry(form: Form, bindings: bool) -> Calls {
     Calls::new(format!("{GROUP}/{kind}{}", if bindings { "ybindings" } else { "ies" }))
 }
 
-/// The objects of a workload's kind in its namespace.
+/// The request builder for a workload's kind and namespace.
 pub(super) fn workloads(workload: &WorkloadRef) -> Calls {
     let (namespace, plural) = (&workload.namespace, workload.kind.singular());
     Calls::new(format!("/apis/{}/namespaces/{namespace}/{plural}s", workload.kind.api_version()))
@@ -82,7 +82,7 @@ pub(super) async fn ask(client: &Client, request: Built) -> kube::Result<Value> 
     client.request(request.map_err(kube::Error::BuildRequest)?).await
 }
 
-/// `None` for what is not there, also where the server does not know such objects.
+/// `None` on 404, including when the server does not serve the resource.
 pub(super) async fn get(client: &Client, request: Built) -> kube::Result<Option<Value>> {
     match ask(client, request).await {
         Ok(found) => Ok(Some(found)),
@@ -91,7 +91,7 @@ pub(super) async fn get(client: &Client, request: Built) -> kube::Result<Option<
     }
 }
 
-/// Tells a refusal from a right that is missing.
+/// Separates rejections from other errors, such as missing permissions.
 fn answered<T>(operation: &str, answer: kube::Result<T>) -> Result<Result<T, Refused>, ClusterError> {
     match answer {
         Ok(value) => Ok(Ok(value)),
@@ -127,7 +127,7 @@ impl Policies for KubeCluster {
             let params = PatchParams { dry_run: true, ..PatchParams::default() };
             let mut request = workloads(workload).patch(&workload.name, &params, &Patch::Merge(&probe.0));
             if let Ok(request) = &mut request {
-                // kube builds JSON patches with types of its own; only the name of the form differs.
+                // kube's JSON patch needs its own types, so build a merge patch and change the content type.
                 request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
             }
             let answer = answered(&operation, ask(&self.read, request).await)?;
@@ -218,7 +218,7 @@ impl Policies for KubeCluster {
     }
 }
 
-/// What the controller of the workload would create.
+/// The pod that the workload's controller would create.
 fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, instead: Option<&Template>) -> Value {
     let template = &workload["spec"]["template"];
     let kind = match reference.kind {
@@ -230,7 +230,7 @@ fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, instead: Option<&
         let list = if one.init { "initContainers" } else { "containers" };
         spec[list][one.position]["resources"] = json!(one.block);
     }
-    // The controller of a StatefulSet adds these volumes itself.
+    // The StatefulSet controller adds these volumes itself.
     for claim in workload["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
         let name = &claim["metadata"]["name"];
         let volume = json!({"name": name, "persistentVolumeClaim": {"claimName": name}});
@@ -255,7 +255,7 @@ fn pod(workload: &Value, reference: &WorkloadRef, owner: &str, instead: Option<&
     })
 }
 
-/// A warning never comes alone: where nothing changes the workload, nothing is asked of it.
+/// A warning policy never exists alone, so it is only fetched if a mutating policy exists.
 async fn of_workload(client: &Client, workload: &WorkloadRef) -> kube::Result<Vec<Vec<Installed>>> {
     let mut found = try_join_all([Form::Template, Form::Pods].map(|form| one(client, form, workload))).await?;
     if found.iter().any(|policies| !policies.is_empty()) {
@@ -267,13 +267,13 @@ async fn of_workload(client: &Client, workload: &WorkloadRef) -> kube::Result<Ve
 async fn one(client: &Client, form: Form, workload: &WorkloadRef) -> kube::Result<Vec<Installed>> {
     let name = name_of(form, workload);
     let policy = match get(client, registry(form, false).get(&name, &GetParams::default())).await {
-        // Only `--persist-warn` needs rights to these.
+        // Only `--persist-warn` needs permission to read these.
         Err(kube::Error::Api(status)) if form == Form::Warning && status.is_forbidden() => None,
         found => found?,
     };
     let Some(policy) = policy else { return Ok(Vec::new()) };
     let bound = match get(client, registry(form, true).get(&name, &GetParams::default())).await {
-        // A policy whose binding may not be seen is taken to act.
+        // If the binding cannot be read, assume that the policy is bound.
         Err(kube::Error::Api(status)) if status.is_forbidden() => true,
         binding => binding?.is_some(),
     };
@@ -294,7 +294,7 @@ async fn all(client: &Client, form: Form) -> kube::Result<Vec<Installed>> {
         .filter_map(|one| one["spec"]["policyName"].as_str().map(str::to_owned))
         .collect::<Vec<_>>();
     let read = |mut policy: Value| {
-        // A list does not repeat the kind of its items.
+        // List items omit their kind.
         policy["kind"] = form.kind().into();
         let is_bound = policy["metadata"]["name"].as_str().is_some_and(|name| bound.iter().any(|one| one == name));
         Installed::of(&policy, is_bound)

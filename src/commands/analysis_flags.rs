@@ -1,4 +1,4 @@
-//! The settings of the analysis as flags, and the way to Prometheus.
+//! Analysis and Prometheus flags.
 
 use std::ffi::OsStr;
 use std::time::Duration;
@@ -17,109 +17,108 @@ use crate::core::policy::{parse_duration, parse_timeout};
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Analysis options")]
 pub struct AnalysisFlags {
-    /// Judge each step by metrics, such as cpu-throttling
+    /// Analyze each step with metrics, such as cpu-throttling
     ///
-    /// What is judged after each pause: cpu-throttling, cpu-pressure, memory-headroom, restarts, separated by commas. A
-    /// threshold of its own follows a colon, such as memory-headroom:0.9.
+    /// Comma-separated evaluators to run after each pause: cpu-throttling, cpu-pressure, memory-headroom, restarts. Add
+    /// a threshold after a colon, such as memory-headroom:0.9.
     #[arg(long, help_heading = OWN, value_name = "NAMES", value_delimiter = ',')]
     pub analyze: Option<Vec<Chosen>>,
-    /// A query of your own that fails above (or below) a value: NAME>VALUE=QUERY or NAME<VALUE=QUERY
+    /// Custom query that fails above or below a value: NAME>VALUE=QUERY or NAME<VALUE=QUERY
     #[arg(long, value_name = "NAME>VALUE=QUERY", value_parser = parse_promql)]
     pub promql: Vec<PromqlCheck>,
-    /// The window that is judged [default: 5m]
+    /// Length of the measurement window [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     pub lookback: Option<Duration>,
-    /// How far the kubelet's counters may lag behind [default: 30s]
+    /// Maximum age of the kubelet's counters when scraped [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub collection_lag: Option<Duration>,
-    /// The share of throttled periods above which a pod may fail [default: 0.25]
+    /// Share of throttled periods above which a pod can fail [default: 0.25]
     #[arg(long, value_name = "VALUE")]
     pub threshold: Option<Decimal>,
-    /// How far above the control group a pod has to be to fail [default: 0.15 for `AnyPod`, 0.10 otherwise]
+    /// How far a pod must exceed the control group to fail [default: 0.15 for `AnyPod`, 0.10 otherwise]
     #[arg(long, value_name = "VALUE")]
     pub margin: Option<Decimal>,
-    /// How the pods' values make one verdict [default: `AnyPod`]
+    /// How to combine pod values into a verdict [default: `AnyPod`]
     #[arg(long, value_name = "RULE", value_parser = aggregation(), ignore_case = true)]
     pub aggregation: Option<Aggregation>,
-    /// With `PercentageOfPods`: more than this share of the pods fails the step [default: 20]
+    /// With `PercentageOfPods`, fail the step if more than this percentage of pods fails [default: 20]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
     pub percent: Option<u8>,
-    /// What canary pods are compared with [default: auto]
+    /// What to compare canary pods with [default: auto]
     #[arg(long, value_name = "GROUP", value_parser = control())]
     pub control: Option<ControlChoice>,
-    /// In how many windows that do not overlap a failure has to be seen [default: 2]
+    /// Failed measurements in non-overlapping windows needed to fail a step [default: 2]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
     pub looks: Option<u8>,
-    /// What happens when the analysis cannot tell [default: hold]
+    /// Action when the analysis is inconclusive [default: hold]
     #[arg(long, value_name = "ACTION", value_parser = on_inconclusive())]
     pub on_inconclusive: Option<OnInconclusive>,
-    /// How long an analysis that cannot tell is repeated [default: 10m]
+    /// How long to retry an inconclusive analysis [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub analysis_timeout: Option<Duration>,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
 }
 
-/// Where the metrics are.
+/// Prometheus connection flags.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Prometheus options")]
 pub struct PrometheusFlags {
-    /// Address of Prometheus, or of what speaks its API
+    /// URL of Prometheus or a compatible server
     #[arg(long, value_name = "URL", conflicts_with = "prometheus_service")]
     pub prometheus_url: Option<String>,
-    /// A Service in the cluster: NAMESPACE/NAME:PORT, with https: before it where it speaks TLS
+    /// In-cluster Service as NAMESPACE/NAME:PORT, prefixed with https: for TLS
     #[arg(long, value_name = "SERVICE", value_parser = SERVICE)]
     pub prometheus_service: Option<ServiceRef>,
-    /// The way to the Service [default: proxy]
+    /// How to reach the Service [default: proxy]
     #[arg(long, value_name = "WAY", value_parser = via(), requires = "prometheus_service")]
     pub prometheus_via: Option<Via>,
-    /// Before /api/v1/query at the Service
+    /// Path prefix of /api/v1/query on the Service
     #[arg(long, value_name = "PATH", requires = "prometheus_service")]
     pub prometheus_path: Option<String>,
-    /// A file with a bearer token, read anew for each request
+    /// File with a bearer token, reread for each request
     #[arg(long, value_name = "FILE")]
     pub prometheus_token_file: Option<String>,
-    /// A user for basic authentication
+    /// Username for basic authentication
     #[arg(long, value_name = "USER", requires = "prometheus_password_file")]
     pub prometheus_user: Option<String>,
-    /// A file with the password of that user
+    /// File with the password for basic authentication
     #[arg(long, value_name = "FILE", requires = "prometheus_user")]
     pub prometheus_password_file: Option<String>,
-    /// A file with the certificate authority of Prometheus
+    /// File with the CA certificate of Prometheus
     #[arg(long, value_name = "FILE")]
     pub prometheus_ca_file: Option<String>,
-    /// A file with a client certificate, PEM
+    /// File with a PEM client certificate
     #[arg(long, value_name = "FILE", requires = "prometheus_client_key")]
     pub prometheus_client_certificate: Option<String>,
-    /// A file with the key of the client certificate, PEM
+    /// File with the PEM key of the client certificate
     #[arg(long, value_name = "FILE", requires = "prometheus_client_certificate")]
     pub prometheus_client_key: Option<String>,
     /// Do not verify the certificate of Prometheus
     #[arg(long)]
     pub prometheus_insecure_skip_tls_verify: bool,
-    /// A header for each request, such as X-Scope-OrgID=team-a; one with a secret in it belongs into a file, see
-    /// --prometheus-header-file
+    /// Header to send with each request, such as X-Scope-OrgID=team-a; for secrets, use --prometheus-header-file
     #[arg(long, value_name = "NAME=VALUE", value_parser = HEADER)]
     pub prometheus_header: Vec<(String, String)>,
-    /// A header for each request whose value is in a file, read anew for each request; may be repeated
+    /// Header whose value is reread from a file for each request; may be repeated
     #[arg(long, value_name = "NAME=FILE", value_parser = parse_pair)]
     pub prometheus_header_file: Vec<(String, String)>,
-    /// A label that every query asks for, such as cluster=prod-1
+    /// Label matcher to add to every query, such as cluster=prod-1
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     pub prometheus_label: Vec<(String, String)>,
-    /// What relabelling has made of the labels namespace, pod and container, such as `pod=kubernetes_pod_name`
+    /// Names of the namespace, pod and container labels after relabeling, such as `pod=kubernetes_pod_name`
     #[arg(long, value_name = "LABEL=NAME[,LABEL=NAME]")]
     pub prometheus_label_names: Option<LabelNames>,
 }
 
-/// Reads a value that may hold a secret, also where it is wrong: clap would repeat it in its error.
+/// A value parser whose errors omit the input, which may contain a secret. clap's own errors would echo it.
 #[derive(Clone, Copy, Debug)]
 struct Quiet<T> {
     read: fn(&str) -> Option<T>,
     wrong: &'static str,
 }
 
-/// Takes `NAME=VALUE`, and `NAME: VALUE` as curl does.
+/// Accepts `NAME=VALUE`, and `NAME: VALUE` as curl does.
 const HEADER: Quiet<(String, String)> = Quiet {
     read: |text| {
         let (name, value) = text.split_once(['=', ':'])?;
@@ -195,11 +194,11 @@ fn parse_promql(text: &str) -> Result<PromqlCheck, String> {
 }
 
 impl AnalysisFlags {
-    /// `None`: no flag was given.
+    /// `None` if no flag was given.
     pub fn patch(&self) -> Option<AnalysisPatch> {
         let mut evaluators = self.analyze.clone();
         let asks = !self.promql.is_empty();
-        // A query of one's own wants to be asked.
+        // `--promql` implies the promql evaluator.
         if asks && !evaluators.iter().flatten().any(|chosen| chosen.name == "promql") {
             evaluators.get_or_insert_default().push(Chosen { name: "promql".to_owned(), threshold: None });
         }
@@ -223,7 +222,7 @@ impl AnalysisFlags {
 }
 
 impl PrometheusFlags {
-    /// `None`: no flag was given.
+    /// `None` if no flag was given.
     pub fn source(&self) -> Option<PrometheusSource> {
         let source = PrometheusSource {
             url: self.prometheus_url.clone(),

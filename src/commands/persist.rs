@@ -1,4 +1,4 @@
-//! `kubectl kapr persist`: what keeps validated values in the cluster, and how to leave nothing behind.
+//! `kubectl kapr persist`: shows, prints and removes the admission policies that persist validated values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +22,10 @@ use crate::engine;
 use crate::error::{CommandError, CommandResult};
 use crate::render::persist_view::{self, PersistView, Policy};
 
-/// Show or remove what keeps validated values in the cluster
+/// Manage the admission policies that persist validated values
 ///
-/// `rollout --persist` puts admission policies in force that carry the values into the pod template at the next change that
-/// happens anyway. These commands explain them, print them for an administrator, and take them away.
+/// `rollout --persist` installs admission policies that write the values into the pod template at its next update.
+/// These commands show them, print them for an administrator, and remove them.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = super::examples::PERSIST)]
 pub struct PersistArgs {
@@ -41,55 +41,56 @@ pub enum PersistVerb {
     Prune(PruneArgs),
 }
 
-/// Show whether the template has the values, and what each policy is good for
+/// Show whether the template has the values, and what each policy does
 ///
-/// With a workload: its template, its policies, and what a dry run shows of them. Without: a row for each policy.
+/// With a workload, shows its template, its policies and the result of a dry run. Without one, lists the policies.
 #[derive(Args, Clone, Debug, Default)]
 pub struct StatusArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,
-    /// The policies of all namespaces
+    /// List policies across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
 }
 
 /// Print the policies of the last validated run as YAML, for an administrator
 ///
-/// Nothing is written. Who may not create admission policies hands this to somebody who may: `kubectl apply -f -`.
+/// Changes nothing. If you cannot create admission policies, an administrator can apply the output with `kubectl apply
+/// -f -`.
 #[derive(Args, Clone, Debug)]
 pub struct PolicyArgs {
     #[command(flatten)]
     pub workload: WorkloadArg,
-    /// What the policies shall do: as for `rollout --persist`
+    /// Persistence mode, as for `rollout --persist`
     #[arg(long, value_name = "MODE", value_parser = persist_modes(), default_value = "AdmissionOnNextPodTemplateChange")]
     pub persist: Persist,
-    /// Also warn whoever changes the workload with kubectl
+    /// Also warn users who change the workload with kubectl
     #[arg(long)]
     pub persist_warn: bool,
 }
 
 /// Remove every policy of a workload
 ///
-/// Done when a dry run shows that none acts any more. Values that the template has stay there until a manifest with others
-/// is applied.
+/// Waits until a dry run shows that none is active. Values already in the template stay until a manifest with other
+/// values is applied.
 #[derive(Args, Clone, Debug)]
 pub struct ClearArgs {
     #[command(flatten)]
     pub workload: WorkloadArg,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     pub yes: bool,
 }
 
-/// Remove the policies that do nothing any more
+/// Remove policies that no longer have an effect
 ///
-/// Those whose workload is gone, whose binding is gone, or whose values the manifest has by now.
+/// Removes a policy if its workload or binding is gone, or the manifest now has its values.
 #[derive(Args, Clone, Debug)]
 pub struct PruneArgs {
-    /// The policies of all namespaces
+    /// Prune policies across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     pub yes: bool,
 }
@@ -143,7 +144,7 @@ async fn template(session: &Session, reference: &WorkloadRef) -> CommandResult<T
     }
 }
 
-/// Every policy of ours with its role, by workload.
+/// Every kapr policy with its role, grouped by workload.
 async fn explained(session: &Session, all: bool) -> CommandResult<Vec<Policy>> {
     let installed = session.cluster.installed(None).await?;
     let here = |policy: &Installed| all || policy.workload.namespace == session.connection.namespace;
@@ -166,7 +167,7 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
     let workload = session.workload(&reference).await?;
     let order = order(session, &workload, args).await?;
     let template = template(session, &reference).await?;
-    // Who may not read them gets the text of a first policy.
+    // Without read permission, render the policy as if none were installed.
     let installed = session.cluster.installed(Some(&reference)).await.unwrap_or_default();
     let born = match (order.mode, order.owners.first()) {
         (Persist::Pods, Some(owner)) => match session.cluster.born(&reference, owner, None).await? {
@@ -186,7 +187,7 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// What the last validated run would have ordered.
+/// The persistence request for the last validated run.
 async fn order(session: &Session, workload: &WorkloadView, args: &PolicyArgs) -> CommandResult<Order> {
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
@@ -247,7 +248,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Without the policy the values of the template last until its manifest is delivered the next time.
+/// The warning that, without the policy, the next sync or upgrade reverts the values.
 fn comes_back(reference: &WorkloadRef, delivery: Delivery) -> String {
     let (next, source) = (delivery.next(), delivery.source());
     format!(

@@ -1,4 +1,4 @@
-//! `kubectl kapr report`: what runs came to, as one page for people who were not there.
+//! `kubectl kapr report`: a shareable report of recorded runs.
 
 use std::io::{self, IsTerminal as _};
 
@@ -22,30 +22,30 @@ use crate::core::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::report;
 
-/// Write a report about runs: one HTML page to attach to a ticket or to send
+/// Write a shareable HTML report of recorded runs
 ///
-/// What the pods ask for before and after, the measured signals, the steps, each pod, what was not observed, and how to undo
-/// it. Of the last run, or of the one that --run names; without a workload, of the last run of each. The page loads nothing
-/// from anywhere. -o markdown, json and yaml say the same. Only reads.
+/// Shows requests before and after, measurements, steps, pods, what was not observed, and how to roll back. Covers the
+/// last run, or the one given by --run; without a workload, the last run of each. The page is self-contained. -o
+/// markdown, json and yaml have the same content. Changes nothing.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = super::examples::REPORT)]
 #[command(group = ArgGroup::new("price").args(["cpu_price", "memory_price"]).multiple(true).requires("currency"))]
 pub struct ReportArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,
-    /// This run instead of the last one
+    /// Report this run instead of the last one
     #[arg(long, value_name = "N")]
     pub run: Option<u32>,
-    /// The workloads of all namespaces
+    /// Report workloads across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// What a core costs in a month
+    /// Monthly price of one core
     #[arg(long, value_name = "AMOUNT", value_parser = price)]
     pub cpu_price: Option<Decimal>,
-    /// What a GiB of memory costs in a month
+    /// Monthly price of one GiB of memory
     #[arg(long, value_name = "AMOUNT", value_parser = price)]
     pub memory_price: Option<Decimal>,
-    /// The currency of the prices, as it is to be written
+    /// Currency name or symbol to show with the prices
     #[arg(long, value_name = "NAME", value_parser = currency, requires = "price")]
     pub currency: Option<String>,
 }
@@ -55,14 +55,14 @@ fn price(text: &str) -> Result<Decimal, String> {
     price.ok_or_else(|| "expected an amount of money, such as 25 or 3.50".to_owned())
 }
 
-/// `EUR`, `$` or `€`: it stands in the report as it is.
+/// Accepts names such as `EUR`, `$` or `€`, which are written into the report unescaped.
 fn currency(text: &str) -> Result<String, String> {
     let is_part = |c: char| c.is_alphabetic() || "$€£¥₹₩₺₽₴₪".contains(c);
     let is_name = (1..=8).contains(&text.chars().count()) && text.chars().all(is_part);
     if is_name { Ok(text.to_owned()) } else { Err("expected a short name, such as EUR".to_owned()) }
 }
 
-/// Workloads whose pods are read at the same time.
+/// Maximum workloads read concurrently.
 const AT_ONCE: usize = 8;
 
 pub async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
@@ -128,7 +128,7 @@ async fn all(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
     let read = stream::iter(read).buffered(AT_ONCE).collect::<Vec<_>>().await;
     for ((workload, record, operator), live) in known.iter().zip(&read) {
         let source = Source { workload, record, operator, live };
-        // A record may hold no run, such as only a deny-list.
+        // A record may have no run, for example only denied revisions.
         accounts.extend(Account::of(source, None, session.clock.now()));
     }
     if accounts.is_empty() && unread.is_empty() {
@@ -159,12 +159,12 @@ fn report(
     }
 }
 
-/// The workload and its pods as they are now. A report is made without them, too, and says so.
+/// The live workload and its pods. A read error is noted in the report and does not fail it.
 async fn live(session: &Session, reference: &WorkloadRef, record: &Record) -> Live {
     let read = async {
         let known = record.run.as_ref().map(|run| &run.started.workload_uid);
         let workload = session.cluster.workload(reference).await?;
-        // One that was made again under the same name is another one.
+        // A workload recreated under the same name is a different one.
         let Some(workload) = workload.filter(|found| known.is_none_or(|uid| *uid == found.uid)) else {
             return Ok(Live::Gone);
         };

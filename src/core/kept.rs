@@ -1,5 +1,5 @@
-//! Values that an earlier run left to admission policies, and who brings the manifest: what a person should know of it before the
-//! next run begins.
+//! Preflight notes about persistence: values from an earlier run that admission policies hold, and drift from Git or a
+//! Helm chart.
 
 use super::journal::{Persistence, Record};
 use super::persist::Persist;
@@ -7,8 +7,8 @@ use super::resources::{ContainerResources, born_with, words};
 use super::status::command;
 use super::workload::WorkloadView;
 
-/// What new pods get from now on, where values of an earlier run are kept; what becomes of those of this one, where somebody brings
-/// the manifest again and again.
+/// Notes on what new pods get if an earlier run's values are persisted, and on drift if a deployment tool manages the
+/// workload.
 pub fn notes(record: &Record, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Vec<String> {
     let kept = record.folded.persistence.as_ref().map(|known| new_pods(known, workload, target, persist));
     kept.into_iter().chain(drifts(workload, persist)).collect()
@@ -31,7 +31,7 @@ fn new_pods(known: &Persistence, workload: &WorkloadView, target: &ContainerReso
     format!("revision {revision} of run {run} {does}: new pods get {values} from the template {until}{back}")
 }
 
-/// A policy changes the template behind the back of whoever delivers it.
+/// Warns that a policy makes the template drift from the deployment tool's source.
 fn drifts(workload: &WorkloadView, persist: Persist) -> Option<String> {
     let delivery =
         workload.delivery.filter(|_| matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods))?;

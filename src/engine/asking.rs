@@ -1,4 +1,4 @@
-//! Asking the metrics server the questions of one round. Judges nothing.
+//! Execution of one round of analysis queries.
 
 use futures::future::join_all;
 
@@ -7,13 +7,13 @@ use crate::core::analysis::series::Answer;
 use crate::core::rollout::observation::{Measured, NotMeasured};
 use crate::metrics::Metrics;
 
-/// Asks all of them at once; the answers are in the order of the questions.
+/// Runs the queries concurrently and returns the results in the same order.
 pub async fn measure(metrics: Option<&dyn Metrics>, questions: Vec<Question>) -> Vec<Measured> {
     join_all(questions.into_iter().map(|question| one(metrics, question))).await
 }
 
 async fn one(metrics: Option<&dyn Metrics>, question: Question) -> Measured {
-    // Pod status tells what such an evaluator wants to know.
+    // This evaluator reads only pod status.
     if question.queries.is_empty() {
         return Measured { question, answer: Ok(Answer::default()) };
     }

@@ -1,4 +1,4 @@
-//! Putting admission policies in force, and taking them away: read, let the core decide, write, and see it with a dry run.
+//! Installation and removal of admission policies: read the state, let `core` decide, write, and verify with a dry run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,24 +11,25 @@ use crate::cluster::policies::{Policies, Refused};
 use crate::core::persist::{self, Blocks, Decision, Draft, Form, Installed, Kept, Order, Probe, Role, Template};
 use crate::core::workload::WorkloadRef;
 
-/// An API server takes policies up after 0.2 to 1.8 s (seen on 1.37); several of them do so one after the other.
+/// Timeout for a policy change to take effect. One API server needs 0.2 to 1.8 s (measured on 1.37), and replicas do
+/// not switch together.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 const PROBE_EVERY: Duration = Duration::from_millis(200);
 
-/// Behind one address there may be several API servers: so many answers in a row have to agree.
+/// Consecutive matching probes required, since one address may front several API servers.
 const IN_A_ROW: u32 = 3;
 
-/// What an unanswered request is tried again after.
+/// Delay before retrying a request with an unknown outcome.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Puts the policies in force that an order asks for.
+/// Installs the policies for a persistence request.
 pub async fn keep(policies: &dyn Policies, order: &Order) -> Kept {
     let until = Instant::now() + PATIENCE;
     loop {
         match attempt(policies, order).await {
             Ok(kept) => return kept,
-            // Every write can be repeated.
+            // Every write is idempotent.
             Err(ClusterError::Unknown { .. }) if Instant::now() < until => tokio::time::sleep(RETRY).await,
             Err(error) => return fail(policies, order, error.to_string()).await,
         }
@@ -67,7 +68,7 @@ async fn attempt(policies: &dyn Policies, order: &Order) -> Result<Kept, Cluster
     Ok(if carried { Kept::Carried } else { Kept::Waiting })
 }
 
-/// Nothing half-done stays: a policy that was not seen to act might act later.
+/// Cleans up after a failure, because an unverified policy might become active later.
 async fn fail(policies: &dyn Policies, order: &Order, message: String) -> Kept {
     match clear_waiting(policies, &order.workload, None).await {
         Ok(_) => Kept::Failed { message, left: false },
@@ -75,7 +76,7 @@ async fn fail(policies: &dyn Policies, order: &Order, message: String) -> Kept {
     }
 }
 
-/// Waits until the policy was seen to do what it says. What it says of itself proves nothing.
+/// Waits until dry runs show the policy's effect.
 async fn prove(
     policies: &dyn Policies,
     workload: &WorkloadRef,
@@ -105,7 +106,7 @@ fn probe<'a>(policies: &'a dyn Policies, workload: &'a WorkloadRef, blocks: &'a 
     })
 }
 
-/// Asks until the answers show it. `Refused`: they did not for as long as anybody would wait.
+/// Probes until the responses satisfy `shows`. Returns `Refused` on timeout.
 async fn until_seen<'a>(
     ask: impl Fn() -> Asking<'a>,
     shows: impl Fn(&Template) -> bool,
@@ -131,7 +132,7 @@ async fn until_seen<'a>(
     }
 }
 
-/// The policies of a workload. Who may not read them has none, unless one is seen to act.
+/// A workload's policies. Without read permission, assumes there are none unless a dry run shows one.
 pub async fn expect_sight(
     policies: &dyn Policies,
     workload: &WorkloadRef,
@@ -143,9 +144,8 @@ pub async fn expect_sight(
     }
 }
 
-/// Takes away what would carry an earlier revision into the template at its next change, and says which. Values that the
-/// template has already are kept there.
-/// `recorded`: the revision that waits as the record knows it.
+/// Removes the policy of a pending revision and returns that revision. Values already in the template stay held.
+/// `recorded` is the pending revision according to the record.
 pub async fn clear_waiting(
     policies: &dyn Policies,
     workload: &WorkloadRef,
@@ -156,13 +156,13 @@ pub async fn clear_waiting(
         return Ok(None);
     }
     let template = policies.template(workload).await?;
-    // An opt-out ends with the next `kubectl rollout undo`, and the policy would act again.
+    // The next `kubectl rollout undo` drops the opt-out, which would reactivate the policy.
     let waits = |policy: &&Installed| {
         matches!(Role::of(policy, template.as_ref()), Role::Waiting | Role::Serving | Role::OptedOut)
     };
     let Some(waiting) = installed.iter().find(waits) else { return Ok(None) };
     if waiting.form == Form::Pods {
-        // The one for the template comes first: if there is one, it only holds what is there, and stays.
+        // The template policy sorts first, so if there is one, it only holds existing values and can stay.
         policies.remove(Form::Pods, &waiting.name).await?;
         return Ok(Some(waiting.revision.clone()));
     }
@@ -172,7 +172,7 @@ pub async fn clear_waiting(
         clear(policies, workload).await?;
         return Ok(Some(waiting.revision.clone()));
     };
-    // What the template has of an earlier revision stays there: without a policy the old manifest would take it back.
+    // Keep holding the earlier revision, or the old manifest would revert it.
     for policy in installed.iter().filter(|policy| policy.form != Form::Template) {
         policies.remove(policy.form, &policy.name).await?;
     }
@@ -189,13 +189,13 @@ pub async fn clear_waiting(
     }
 }
 
-/// Who may not read policies can still see what they do.
+/// Fails if a policy is pending. Uses a dry run, for users who cannot read policies.
 async fn unseen(policies: &dyn Policies, workload: &WorkloadRef, recorded: Option<&str>) -> Result<(), ClusterError> {
     let Some(template) = policies.template(workload).await? else { return Ok(()) };
     let answer = policies.probe(workload, &Probe::new(&template, &BTreeMap::new())).await;
     let revision = match answer {
         Ok(Ok(answer)) => answer.revision.filter(|revision| template.revision.as_ref() != Some(revision)),
-        // Nobody may be asked: the record is believed.
+        // The dry run failed, so trust the record.
         Ok(Err(_)) | Err(_) => recorded.map(str::to_owned),
     };
     let Some(revision) = revision else { return Ok(()) };
@@ -208,14 +208,14 @@ async fn unseen(policies: &dyn Policies, workload: &WorkloadRef, recorded: Optio
     })
 }
 
-/// The revision that a change of the template would bring in now, as a dry run shows it. `None`: none, or it could not be
-/// asked.
+/// The revision that a template update would write now, according to a dry run. `None` if there is none or the dry run
+/// failed.
 pub async fn next_change(policies: &dyn Policies, workload: &WorkloadRef, template: &Template) -> Option<String> {
     let answer = policies.probe(workload, &Probe::new(template, &BTreeMap::new())).await.ok()?.ok()?;
     answer.revision.filter(|revision| template.revision.as_ref() != Some(revision))
 }
 
-/// Takes every policy of a workload away, and sees with a dry run that none acts any more. Says what there was.
+/// Removes all of a workload's policies, verifies with a dry run that none is active, and returns them.
 pub async fn clear(policies: &dyn Policies, workload: &WorkloadRef) -> Result<Vec<Installed>, ClusterError> {
     let installed = policies.installed(Some(workload)).await?;
     for policy in &installed {

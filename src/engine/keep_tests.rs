@@ -1,4 +1,4 @@
-//! Policies on a small cluster in memory that takes them up after a while, as a real one does.
+//! Policy installation against a fake cluster that activates policies with a delay, as a real one does.
 
 use std::sync::Mutex;
 
@@ -11,13 +11,13 @@ use crate::core::persist::Persist;
 use crate::core::testing::containers;
 use crate::core::workload::WorkloadKind;
 
-/// Blocks by their CPU request alone: that is enough to tell one from another.
+/// The fake cluster's state. Blocks consist of only a CPU request.
 #[derive(Default)]
 struct World {
     cpu: String,
     carries: Option<String>,
     policy: Option<Draft>,
-    /// What the API server acts by: it follows `policy` after some looks.
+    /// The policy in effect, which lags `policy` by a few requests.
     active: Option<Draft>,
     looks_until_active: u32,
     refuses: bool,
@@ -39,7 +39,7 @@ impl Memory {
         Self(Mutex::new(World { cpu: cpu.into(), carries: carries.map(Into::into), ..World::default() }))
     }
 
-    /// Somebody changes the template, with these values in his manifest.
+    /// Applies a manifest that changes the template and has this CPU request.
     fn change(&self, cpu: &str) {
         let answer = self.admit(cpu);
         let mut world = self.0.lock().unwrap();
@@ -130,7 +130,7 @@ async fn a_policy_counts_once_it_was_seen_to_act() {
     assert!(memory.0.lock().unwrap().active.is_some());
     memory.change("100m");
     assert_eq!(memory.0.lock().unwrap().cpu, "250m");
-    // The same again: the template has it.
+    // The template now has the values.
     assert_eq!(keep(&memory, &order("250m", "aaaa")).await, Kept::Carried);
 }
 
@@ -157,7 +157,7 @@ async fn what_the_template_has_stays_held_when_the_next_is_taken_away() {
     let memory = Memory::with("100m", None);
     keep(&memory, &order("250m", "aaaa")).await;
     memory.change("100m");
-    // In the template: nothing waits.
+    // The revision is in the template, so nothing is pending.
     assert_eq!(clear_waiting(&memory, &web(), None).await.unwrap(), None);
     assert_eq!(keep(&memory, &order("300m", "bbbb")).await, Kept::Waiting);
     assert_eq!(clear_waiting(&memory, &web(), None).await.unwrap(), Some("bbbb".to_owned()));

@@ -1,4 +1,4 @@
-//! Asks a Prometheus what a container used in the past. What is asked and what follows is `core/past.rs`.
+//! Execution of the usage history queries that `core` defines.
 
 use std::time::Duration;
 
@@ -13,21 +13,22 @@ use crate::core::objection::Objection;
 use crate::core::past::{Ask, Found, Past};
 use crate::metrics::{Metrics, MetricsError, connect};
 
-/// So many questions about the past are asked at once, whoever asks: each lets the server read a week.
+/// Process-wide limit on concurrent history queries, each of which may scan a week of data.
 static TURNS: Semaphore = Semaphore::const_new(8);
 
 impl Before<'_> {
-    /// For a plan. `wished`: by a person. Where only the settings ask for it, the rest of the plan needs no Prometheus.
+    /// Adds usage history to a plan. `requested` comes from `--history`. If only the settings require history, a
+    /// Prometheus error is a warning.
     pub async fn add_past(
         &self,
         facts: &mut Facts,
         decided: &Decided,
-        wished: Option<Duration>,
+        requested: Option<Duration>,
     ) -> Result<(), NoFacts> {
-        let Some(span) = wished.or(decided.policy.require_history) else { return Ok(()) };
+        let Some(span) = requested.or(decided.policy.require_history) else { return Ok(()) };
         match Box::pin(self.look_back(decided, span)).await {
             Ok(past) => facts.past = past,
-            Err(NoFacts::Refused(why)) if wished.is_none() => {
+            Err(NoFacts::Refused(why)) if requested.is_none() => {
                 facts.warnings.push(format!("what the containers used before is not known: {}", why.sentence));
             }
             Err(error) => return Err(error),
@@ -35,7 +36,7 @@ impl Before<'_> {
         Ok(())
     }
 
-    /// What the containers that are to change used in this time.
+    /// The usage history of the target containers over `span`.
     pub(super) async fn look_back(&self, decided: &Decided, span: Duration) -> Result<Vec<Found>, NoFacts> {
         let (source, workload) = (&decided.policy.analysis.prometheus, &decided.recommendation.workload);
         if !source.is_named() {
@@ -58,7 +59,7 @@ pub async fn look_back(metrics: &dyn Metrics, past: &Past<'_>, now: Timestamp) -
     };
     let answers = try_join_all(past.asks().into_iter().map(ask)).await?;
     let mut found = past.found(&answers, now);
-    // The part is known; the moment in it is asked for alone, so that nobody reads a week of points.
+    // Find the exact time of the peak by querying only its bucket, not a week of raw samples.
     let parts =
         answers.iter().find(|(asked, _)| *asked == Ask::MemoryLine).and_then(|(_, answer)| answer.series.first());
     if let (Some(peak), Some(parts)) = (&mut found.memory, parts) {

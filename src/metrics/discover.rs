@@ -1,21 +1,21 @@
-//! Services that look like a Prometheus. Discovery suggests; which of several is meant is a person's to say.
+//! Discovery of Services that may be Prometheus. The results are only suggestions; the user picks one.
 
 use crate::cluster::ClusterError;
 use crate::cluster::connect::Connection;
 use crate::cluster::reach::{Reach, ServiceFound};
 use crate::core::analysis::source::ServiceRef;
 
-/// A Service that may be what is looked for.
+/// A Service that may be Prometheus.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Candidate {
     /// Lower is likelier.
     pub rank: u8,
     pub service: ServiceRef,
-    /// What speaks for it.
+    /// Why it matched.
     pub because: &'static str,
 }
 
-/// The candidates in the cluster, likeliest first. Needs to list Services of all namespaces.
+/// The candidates, likeliest first. Requires permission to list Services in all namespaces.
 pub async fn discover(connection: &Connection) -> Result<Vec<Candidate>, ClusterError> {
     let services = Reach::new(connection).services().await?;
     let mut found = services.iter().filter_map(candidate).collect::<Vec<_>>();
@@ -40,7 +40,7 @@ fn candidate(service: &ServiceFound) -> Option<Candidate> {
         .find(|(name, _)| matches!(name.as_str(), "web" | "http-web" | "http" | "query"))
         .or_else(|| service.ports.iter().find(|(_, number)| *number == 9090))
         .or_else(|| service.ports.first())?;
-    // A port without a name has to be called by its number.
+    // An unnamed port is referenced by number.
     let text = if port.0.is_empty() { port.1.to_string() } else { port.0.clone() };
     let (namespace, name) = (service.namespace.clone(), service.name.clone());
     Some(Candidate {

@@ -1,14 +1,14 @@
-//! Why nothing could be asked, or nothing could be read: each way by name, with what to do about it.
+//! Errors from querying the metrics server.
 
 use std::time::Duration;
 
 use crate::core::analysis::secrets::REDACTED;
 
-/// No answer, from which server.
+/// A failed query and its server.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{server}: {problem}")]
 pub struct MetricsError {
-    /// Where, without secrets.
+    /// The server's location, without secrets.
     pub server: String,
     pub problem: Problem,
 }
@@ -17,23 +17,23 @@ pub struct MetricsError {
 pub enum Problem {
     #[error("no Prometheus is named: give --prometheus-url or --prometheus-service")]
     NotNamed,
-    /// Settings that cannot work: a file that is not there, an address that is none.
+    /// Invalid settings, such as a missing file or a malformed URL.
     #[error("{0}")]
     Settings(String),
     #[error("cannot be reached: {0}")]
     Unreachable(String),
     #[error("did not answer within {}", humantime::format_duration(*.0))]
     Timeout(Duration),
-    /// The connection ended inside the answer.
+    /// The connection closed mid-response.
     #[error("the answer broke off: {0}")]
     Truncated(String),
-    /// 200 with HTML, a redirect to a login page, a front that is something else.
+    /// HTML with status 200, a redirect to a login page, or another kind of server.
     #[error("answered with {0}, not with Prometheus' JSON: is it behind a login, or is the path wrong?")]
     NotPrometheus(String),
-    /// 404, in the server's words.
+    /// 404, with the server's message.
     #[error("there is no query API at this address (404): check the path prefix ({0})")]
     NoApi(String),
-    /// `VictoriaMetrics` without one of its storage nodes: what is missing could be any pod.
+    /// `VictoriaMetrics` is missing a storage node, so any pod's data could be absent.
     #[error("answered with a part of its data only (isPartial): one of its storage nodes does not answer")]
     Partial,
     /// 400, 401, 403.
@@ -48,10 +48,10 @@ pub enum Problem {
     /// 413, 414, 431.
     #[error("the request is too long for it or for a proxy in front of it ({0})")]
     TooLong(u16),
-    /// 429, 5xx, and what the API server says of a Service that it cannot reach.
+    /// 429, 5xx, or an API server error for an unreachable Service.
     #[error("cannot answer now ({status}): {message}")]
     Busy { status: u16, message: String },
-    /// More series than any workload has.
+    /// More series than any workload could have.
     #[error("the answer has more than {0} series: the query matches too much")]
     TooLarge(usize),
     #[error("the answer cannot be read: {0}")]
@@ -59,7 +59,7 @@ pub enum Problem {
 }
 
 impl Problem {
-    /// The same without these texts: a server may repeat what it was sent.
+    /// Redacts `secrets` from the message, because a server may echo the request.
     #[must_use]
     pub fn without(mut self, secrets: &[String]) -> Self {
         match &mut self {
@@ -79,7 +79,7 @@ impl Problem {
     }
 }
 
-/// Puts a mark in the place of each of these texts.
+/// Replaces each secret in `text` with the placeholder.
 pub(super) fn hide(text: &mut String, secrets: &[String]) {
     for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
         *text = text.replace(secret.as_str(), REDACTED);
@@ -91,7 +91,7 @@ impl MetricsError {
         Self { server: server.to_owned(), problem }
     }
 
-    /// Asking again will not help; a person has to change something.
+    /// Whether the error is permanent, so that a retry will not help.
     pub const fn is_lasting(&self) -> bool {
         match &self.problem {
             Problem::NotNamed

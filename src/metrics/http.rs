@@ -1,5 +1,5 @@
-//! Straight to a URL: bearer token, basic authentication, client certificate, own CA, headers. Files are read again for
-//! each request or connection, because tokens are rotated while a run lasts.
+//! Direct HTTP transport, with bearer token, basic authentication, client certificate, custom CA and headers. Files are
+//! reread for each request or connection, because tokens rotate during a run.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub struct HttpTransport {
 }
 
 impl HttpTransport {
-    /// The error is one of the settings: nothing is sent here.
+    /// Validates the settings without sending a request.
     pub fn new(url: &str, source: &PrometheusSource) -> Result<Self, MetricsError> {
         let name = source.to_string();
         Self::build(url, source).map_err(|problem| MetricsError::new(&name, problem))
@@ -90,7 +90,7 @@ impl Transport for HttpTransport {
     }
 }
 
-/// The headers of a request, with those whose values are in files.
+/// The request headers, including those read from files.
 pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, Problem> {
     let bad = |name: &String| Problem::Settings(format!("the header {name:?} cannot be sent"));
     let mut headers = HeaderMap::new();
@@ -108,12 +108,12 @@ pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, Problem> {
     Ok(headers)
 }
 
-/// Every secret that is sent, the ones in files too: a server may repeat them.
+/// Every secret that is sent, including file contents, for redacting responses.
 pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
     let files = source.header_files.values().chain(&source.bearer_token_file).chain(&source.basic_password_file);
     let mut all = source.secrets();
     all.extend(files.filter_map(|file| secret(file).ok()));
-    // As it is sent.
+    // The encoded form sent in the header.
     if let (Some(user), Some(file)) = (&source.basic_user, &source.basic_password_file) {
         all.extend(secret(file).ok().map(|password| STANDARD.encode(format!("{user}:{password}"))));
     }
@@ -127,10 +127,10 @@ pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
 }
 
 fn client(source: &PrometheusSource) -> Result<Client, Problem> {
-    // Without a provider the builder panics; the binary has installed one already, and then this changes nothing.
+    // The builder panics without a crypto provider. This is a no-op if the binary has already installed one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let broken = |error: reqwest::Error| Problem::Settings(format!("TLS cannot be set up: {}", innermost(&error)));
-    // A redirect of a query is a login page; it is named, not followed with our token.
+    // A redirect usually leads to a login page. Report it rather than follow it with the token.
     let mut builder = Client::builder()
         .redirect(redirect::Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
@@ -158,7 +158,7 @@ fn client(source: &PrometheusSource) -> Result<Client, Problem> {
     builder.tls_danger_accept_invalid_certs(source.insecure_skip_tls_verify).build().map_err(broken)
 }
 
-/// TLS that believes whom the kubeconfig's would: an authority of the file, or the server whose own certificate it is.
+/// TLS configuration that verifies as for a kubeconfig: the file may hold a CA or the server's own certificate.
 fn trusting(file: &str, identity: Option<(Vec<u8>, Vec<u8>)>) -> Result<ClientConfig, Problem> {
     let broken = |error: rustls::Error| Problem::Settings(format!("TLS cannot be set up: {error}"));
     let none = |what: &str| Problem::Settings(format!("there is no {what}"));
@@ -175,7 +175,7 @@ fn file_bytes(file: &str) -> Result<Vec<u8>, Problem> {
     std::fs::read(file).map_err(|error| Problem::Settings(format!("cannot read {file}: {error}")))
 }
 
-/// A secret may have been given in the place of its file: the name is not repeated.
+/// Reads a secret from a file. Errors omit the path, in case the secret itself was passed instead.
 fn secret(file: &str) -> Result<String, Problem> {
     let unread = |why: String| {
         Problem::Settings(format!(
@@ -190,7 +190,7 @@ fn unreachable(error: &reqwest::Error) -> Problem {
     Problem::Unreachable(innermost(error))
 }
 
-/// The last cause: the others repeat the address, which may hold a secret.
+/// The root cause. Outer errors include the URL, which may contain a secret.
 fn innermost(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {

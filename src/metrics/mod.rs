@@ -1,4 +1,4 @@
-//! The port to the metrics server, and the ways to it. Asks and reads; may not judge.
+//! The metrics client and its transports. Sends queries and parses results; `core` judges them.
 
 mod discover;
 mod failure;
@@ -24,12 +24,12 @@ use crate::cluster::connect::Connection;
 use crate::core::analysis::series::Answer;
 use crate::core::analysis::source::{PrometheusSource, Via};
 
-/// What the engine needs of a metrics server.
+/// The engine's interface to a metrics server.
 pub trait Metrics: Send + Sync {
-    /// Evaluates a query at a moment. A range selector, a vector and a scalar come back in the same form.
+    /// Runs an instant query. Matrix, vector and scalar results have the same representation.
     fn ask<'a>(&'a self, query: &'a str, at: Timestamp) -> BoxFuture<'a, Result<Answer, MetricsError>>;
 
-    /// Evaluates the queries of one question at the same moment, and reads their answers as one.
+    /// Runs several queries at the same evaluation time and merges their results.
     fn ask_all<'a>(&'a self, queries: &'a [String], at: Timestamp) -> BoxFuture<'a, Result<Answer, MetricsError>> {
         let answers = try_join_all(queries.iter().map(move |query| self.ask(query, at)));
         Box::pin(answers.map_ok(|answers| answers.into_iter().fold(Answer::default(), Answer::with)))
@@ -39,8 +39,7 @@ pub trait Metrics: Send + Sync {
     fn time(&self) -> BoxFuture<'_, Result<Timestamp, MetricsError>>;
 }
 
-/// The server that the settings name, over the way they name, for the pods of a namespace. Files are read when they are used,
-/// not here.
+/// Creates a client for the configured server and transport, scoped to a namespace. Credential files are read on use.
 pub fn connect(
     source: &PrometheusSource,
     connection: &Connection,

@@ -1,5 +1,5 @@
-//! Prometheus' JSON, read as a stream: each series is folded while its points come in, so that the answer for five
-//! thousand pods takes a few megabytes and not its own size.
+//! A streaming parser for Prometheus responses. Each series is summarized as it arrives, so a response for 5,000 pods
+//! needs only a few megabytes.
 
 use std::fmt;
 use std::io::Read;
@@ -10,28 +10,28 @@ use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess
 use crate::core::analysis::series::{Answer, Labels, MOST_POINTS, Point, Series, Trace};
 use crate::core::analysis::source::LabelNames;
 
-/// Thirty thousand series are five thousand pods with two containers and three metrics.
+/// For scale: 5,000 pods with two containers and three metrics have 30,000 series.
 pub(super) const MAX_SERIES: usize = 400_000;
 
-/// How the reader says that there was too much; the caller knows it by this text.
+/// The error text for too many series, which the caller matches on.
 pub(super) const TOO_LARGE: &str = "too many series";
 
-/// A whole answer, good or bad.
+/// A parsed success or error response.
 #[derive(Debug, Default)]
 pub(super) struct Body {
     pub answer: Answer,
-    /// `success` or `error`; empty when it is not Prometheus' JSON.
+    /// `success` or `error`; empty if this is not a Prometheus response.
     pub status: String,
     pub error_type: String,
     pub error: String,
-    /// `VictoriaMetrics`: a storage node is missing in the answer.
+    /// Set by `VictoriaMetrics` when a storage node did not respond.
     pub is_partial: bool,
-    /// Of a Kubernetes `Status`.
+    /// From a Kubernetes `Status`.
     pub kind: String,
     pub message: String,
 }
 
-/// Reads an answer to its end.
+/// Parses a complete response.
 pub(super) fn parse(reader: impl Read, names: &LabelNames) -> Result<Body, serde_json::Error> {
     let mut deserializer = serde_json::Deserializer::from_reader(reader);
     let body = deserializer.deserialize_map(BodyVisitor(names))?;
@@ -71,7 +71,7 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
     }
 }
 
-/// A text; Google's errors are objects with a message.
+/// A string, or the `message` of an error object as Google returns it.
 fn text(mut value: serde_json::Value) -> String {
     if let Some(message) = value.get_mut("message") {
         value = message.take();
@@ -82,7 +82,7 @@ fn text(mut value: serde_json::Value) -> String {
     }
 }
 
-/// `data`: an object with `result`, or nothing of ours.
+/// `data`: an object with `result`, or null.
 struct Data<'a>(&'a mut Answer, &'a LabelNames);
 
 impl<'de> DeserializeSeed<'de> for Data<'_> {
@@ -116,7 +116,7 @@ impl<'de> Visitor<'de> for Data<'_> {
     }
 }
 
-/// `result`: a list of series, or of a scalar its time and its value. The shape tells them apart.
+/// `result`: a list of series, or a scalar's timestamp and value.
 struct Results<'a>(&'a mut Answer, &'a LabelNames);
 
 impl<'de> DeserializeSeed<'de> for Results<'_> {
@@ -145,7 +145,7 @@ impl<'de> Visitor<'de> for Results<'_> {
                 Item::Number(at) => scalar_at = Some(at),
                 Item::Text(value) => {
                     let at = scalar_at.ok_or_else(|| A::Error::custom("a scalar without a time"))?;
-                    // The value of a query that answers a text is no number.
+                    // A string result is treated as NaN.
                     let value = value.parse().unwrap_or(f64::NAN);
                     let trace = Trace::of([point(at, value).map_err(A::Error::custom)?]);
                     all.extend(trace.map(|trace| Series { labels: Labels::default(), trace }));
@@ -165,7 +165,7 @@ enum Item {
     Text(String),
 }
 
-/// With the place for the points of a series that is kept as it came.
+/// The second field receives the raw points, if they are to be kept.
 struct ItemSeed<'a>(&'a LabelNames, Option<&'a mut Vec<Point>>);
 
 impl<'de> DeserializeSeed<'de> for ItemSeed<'_> {
@@ -296,7 +296,7 @@ impl<'de> Visitor<'de> for OnePoint<'_> {
     }
 }
 
-/// A number in quotes: `NaN` and `+Inf` are no JSON.
+/// A quoted number, since JSON cannot represent `NaN` or `+Inf`.
 struct Value(f64);
 
 impl<'de> serde::Deserialize<'de> for Value {
@@ -318,7 +318,7 @@ impl<'de> serde::Deserialize<'de> for Value {
 }
 
 /// Times are seconds with up to three decimals.
-#[expect(clippy::cast_possible_truncation, reason = "`as` saturates, and jiff refuses what is out of range")]
+#[expect(clippy::cast_possible_truncation, reason = "`as` saturates, and jiff rejects out-of-range values")]
 fn point(at: f64, value: f64) -> Result<Point, jiff::Error> {
     Ok(Point { at: Timestamp::from_millisecond((at * 1e3).round() as i64)?, value })
 }

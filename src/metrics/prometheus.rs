@@ -1,5 +1,5 @@
-//! Prometheus' query API over any way to it. POST with a form, so that no length of a URL matters; the answer is read as
-//! it comes.
+//! The Prometheus query API over any transport. Queries are POSTed as forms to avoid URL length limits, and responses
+//! are streamed.
 
 use std::io::{self, Read};
 use std::time::Duration;
@@ -18,22 +18,22 @@ use super::parse::{self, Body};
 use crate::core::analysis::series::Answer;
 use crate::core::analysis::source::LabelNames;
 
-/// From the request to the last byte of the answer. Not every server keeps its own `timeout`.
+/// Client-side timeout for the whole exchange. Not every server honors the `timeout` parameter.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Asked of the server, a little less: its own words are better than silence.
+/// Slightly shorter, so that the server's own timeout error arrives first.
 const SERVER_TIMEOUT: &str = "25s";
 
-/// Chunks on their way from the connection to the reader.
+/// Capacity of the channel between the connection and the parser.
 const CHUNKS: usize = 8;
 
-/// How much of an answer that is an error is looked at.
+/// Maximum bytes read from an error response.
 const MAX_ERROR_BODY: usize = 64 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
     Post,
-    /// For fronts that let no POST through.
+    /// For proxies that reject POST.
     Get,
 }
 
@@ -41,14 +41,14 @@ pub enum Method {
 #[derive(Clone, Debug)]
 pub struct Call {
     pub method: Method,
-    /// `/api/v1/query`, without the prefix of the way.
+    /// `/api/v1/query`, without the transport's prefix.
     pub path: &'static str,
     /// URL-encoded; the body of a POST, the query of a GET.
     pub form: String,
 }
 
 impl Call {
-    /// The query of its address: the `given` one, and the form of a GET.
+    /// The URL query string: the `given` one, plus the form for a GET.
     pub(super) fn url_query(&self, given: Option<&str>) -> Option<String> {
         let form = (self.method == Method::Get).then_some(self.form.as_str());
         let parts = given.into_iter().chain(form).filter(|part| !part.is_empty()).collect::<Vec<_>>();
@@ -56,39 +56,39 @@ impl Call {
     }
 }
 
-/// What came back: the head, and the body as it comes.
+/// A response with a streaming body.
 pub struct Reply {
     pub status: u16,
     pub content_type: String,
     pub body: BoxStream<'static, Result<Bytes, Problem>>,
 }
 
-/// A way to the server.
+/// A connection method to the server.
 pub trait Transport: Send + Sync {
     fn send(&self, call: Call) -> BoxFuture<'_, Result<Reply, Problem>>;
 
-    /// What it sends and nobody else may see.
+    /// The secrets that this transport sends, for redaction.
     fn secrets(&self) -> Vec<String> {
         Vec::new()
     }
 }
 
-/// A server that speaks Prometheus' API.
+/// A client for a Prometheus-compatible server.
 pub struct Prometheus {
     name: String,
     transport: Box<dyn Transport>,
     label_names: LabelNames,
-    /// Whose pods are asked about: fronts that keep tenants apart want to know it beside the query.
+    /// The namespace being queried. Multi-tenant proxies require it as a parameter.
     namespace: String,
 }
 
 impl Prometheus {
-    /// `name`: where it is, in words without secrets.
+    /// `name` is the server's location for messages, without secrets.
     pub fn new(name: String, transport: Box<dyn Transport>) -> Self {
         Self { name, transport, label_names: LabelNames::default(), namespace: String::new() }
     }
 
-    /// For the pods of this namespace, whose labels have these names.
+    /// Sets the namespace and label names.
     #[must_use]
     pub fn about(self, namespace: &str, label_names: &LabelNames) -> Self {
         Self { label_names: label_names.clone(), namespace: namespace.to_owned(), ..self }
@@ -103,7 +103,7 @@ impl Prometheus {
         let answer = asked.await.unwrap_or(Err(Problem::Timeout(DEADLINE)));
         let mut answer =
             answer.map_err(|problem| MetricsError::new(&self.name, problem.without(&self.transport.secrets())))?;
-        // Their files are read only for a server that says something.
+        // Read the secret files only if there are messages to redact.
         if !(answer.warnings.is_empty() && answer.infos.is_empty()) {
             let secrets = self.transport.secrets();
             answer.warnings.iter_mut().chain(&mut answer.infos).for_each(|text| hide(text, &secrets));
@@ -119,8 +119,9 @@ impl Prometheus {
         }
         let refused = reply.status;
         let problem = read_bad(reply).await;
-        // OpenShift's tenancy port takes no POST (403) and wants to have the namespace in the address (400), where Google's
-        // servers take nothing that they do not know; other fronts answer a POST with 405 or 501.
+        // Retry as GET with the namespace. OpenShift's tenancy port rejects POST (403) and requires the namespace in
+        // the URL (400), and other proxies reject POST with 405 or 501. It is not sent at first, because Google rejects
+        // unknown parameters.
         if !matches!(refused, 400 | 403 | 405 | 501) || matches!(problem, Problem::BadQuery(_)) {
             return Err(problem);
         }
@@ -132,7 +133,7 @@ impl Prometheus {
         let again = self.transport.send(Call { method: Method::Get, path: call.path, form }).await?;
         match again.status {
             200 => read_good(again, &self.label_names).await,
-            // It takes no GET, or has nothing there: what it said first is the reason.
+            // GET is not supported either, so report the original error.
             400 | 404 | 405 | 501 if refused != 403 => Err(problem),
             _ => Err(read_bad(again).await),
         }
@@ -163,11 +164,11 @@ fn form(query: &str, at: Option<Timestamp>) -> String {
         let ms = at.as_millisecond();
         form.push_str(&format_args!("&time={}.{:03}", ms.div_euclid(1000), ms.rem_euclid(1000)).to_string());
     }
-    // Nothing else: Google's servers refuse parameters that they do not know.
+    // Send nothing else: Google rejects unknown parameters.
     form + "&timeout=" + SERVER_TIMEOUT
 }
 
-/// A 200 is read on another thread while it comes in: the parser waits for chunks, the connection for the parser.
+/// Parses a 200 response on a blocking thread as it arrives. The bounded channel provides backpressure.
 async fn read_good(reply: Reply, names: &LabelNames) -> Result<Answer, Problem> {
     if reply.content_type.starts_with("text/html") {
         return Err(Problem::NotPrometheus("a web page".to_owned()));
@@ -183,7 +184,7 @@ async fn read_good(reply: Reply, names: &LabelNames) -> Result<Answer, Problem> 
     while let Some(chunk) = body.next().await {
         match chunk {
             Ok(chunk) => {
-                // The parser has gone: it knows why.
+                // The parser has exited and will report its error.
                 if sender.send(chunk).await.is_err() {
                     break;
                 }
@@ -219,7 +220,7 @@ fn success(body: Body) -> Result<Answer, Problem> {
     }
 }
 
-/// What an answer that is no 200 means.
+/// Classifies a non-200 response.
 async fn read_bad(reply: Reply) -> Problem {
     let (status, content_type) = (reply.status, reply.content_type);
     let mut text = Vec::new();
@@ -242,7 +243,7 @@ async fn read_bad(reply: Reply) -> Problem {
     let message = [parsed.error, parsed.message].into_iter().find(|text| !text.is_empty()).unwrap_or_else(plain);
     match status {
         300..=399 => Problem::NotPrometheus("a redirect".to_owned()),
-        // The API server's own 404: the Service is not there.
+        // A 404 from the API server itself: the Service does not exist.
         404 if parsed.kind == "Status" => Problem::Busy { status, message },
         404 => Problem::NoApi(message),
         401 | 403 | 407 => Problem::Forbidden { status, message },
@@ -255,7 +256,7 @@ async fn read_bad(reply: Reply) -> Problem {
     }
 }
 
-/// Chunks that come over a channel, as a reader.
+/// Adapts a channel of chunks to `Read`.
 struct Chunks {
     receiver: mpsc::Receiver<Bytes>,
     chunk: Bytes,

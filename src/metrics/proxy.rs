@@ -1,4 +1,4 @@
-//! To a Service of the cluster: through the API server's proxy, or through a port-forward to one of its pods.
+//! Transports to an in-cluster Service: the API server proxy, and port-forwarding to one of its pods.
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -17,7 +17,7 @@ pub struct Proxy {
     source: PrometheusSource,
 }
 
-/// A connection through the API server to a pod, one for each question.
+/// A port-forward to a pod, opened for each query.
 pub struct PortForward {
     reach: Reach,
     service: ServiceRef,

@@ -1,4 +1,4 @@
-//! One look of an evaluator in words: verdict, canary pods against control group and line, and who is unknown and why.
+//! A measurement as text: the verdict, canary and control values, cutoffs and pods without data.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use crate::core::analysis::compare::Fails;
 use crate::core::analysis::look::{Look, Outcome, PodLook, Tally};
 use crate::core::analysis::verdict::Verdict;
 
-/// Pods that get a line of their own in a log.
+/// Maximum pods listed individually in a log.
 const NAMED: usize = 5;
 
 /// `Pass`, `Fail`, `Inconclusive`, `Skipped`, `Error`.
@@ -21,7 +21,7 @@ pub const fn verdict(look: &Look) -> &'static str {
     }
 }
 
-/// Why, where the verdict alone does not say it.
+/// The reason for a verdict other than Pass or Fail.
 pub fn why(look: &Look) -> Option<String> {
     match &look.outcome {
         Outcome::Judged(Verdict::Inconclusive { why }) => Some(why.to_string()),
@@ -54,7 +54,7 @@ fn mean(tally: &Tally) -> String {
     measured.unwrap_or_else(|| if tally.states.contains_key("Idle") { "idle".to_owned() } else { "-".to_owned() })
 }
 
-/// `web-abc 0.81, line 0.25, before 0.02`.
+/// `web-abc 0.81, cutoff 0.25, before 0.02`.
 pub fn pod(pod: &PodLook) -> String {
     let mut out = format!("{} {}", text::clean(&pod.sample.name), text::clean(&pod.sample.state.to_string()));
     if let Some(line) = pod.line {
@@ -69,7 +69,7 @@ pub fn pod(pod: &PodLook) -> String {
     out
 }
 
-/// The lines of a log.
+/// The log lines for a measurement.
 pub fn sentences(look: &Look) -> Vec<String> {
     let why = why(look).map_or(String::new(), |why| format!(": {why}"));
     let evaluator = text::clean(&look.evaluator);
@@ -77,7 +77,7 @@ pub fn sentences(look: &Look) -> Vec<String> {
         Outcome::Error { .. } => format!("{evaluator} Error{why}"),
         Outcome::Judged(_) => format!("{evaluator} {}{why}; {}", verdict(look), values(look)),
     }];
-    // With the line that each would have to stay below: what is not decided can be followed too.
+    // Include undecided pods, with the cutoff that each must stay below.
     out.extend(look.pods.iter().filter(|pod| pod.fails != Fails::No).take(NAMED).map(pod));
     out.extend(look.remarks.iter().map(|remark| text::clean(remark).into_owned()));
     out

@@ -1,16 +1,16 @@
-//! What the containers used in the past, beside what they shall get: sentences, and a small chart with the new value as a line.
+//! Usage history output: findings, and a small chart with the new value marked.
 
 use super::page::Page;
 use super::{look, text};
 use crate::core::past::{Found, Line, MEAN, Risk, short};
 use crate::core::resources::Key;
 
-/// Rows of a chart, each of eight steps.
+/// Chart height in rows of eight levels each.
 const ROWS: usize = 4;
 const STEPS: usize = 8;
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// Of many containers only those are drawn that something is wrong with.
+/// With several containers, only those at risk get a chart unless output is wide.
 pub fn show(past: &[Found], wide: bool, page: &mut Page) {
     for found in past {
         let sentence = |(warns, sentence): (bool, String)| {
@@ -29,7 +29,7 @@ pub fn show(past: &[Found], wide: bool, page: &mut Page) {
     }
 }
 
-/// Of memory and CPU, each where it gets a new value.
+/// Memory and CPU charts, each only if that resource gets a new value.
 pub fn charts(found: &Found) -> Vec<String> {
     let of = |line: &Line, name: &str, [limit, request]: [Key; 2]| {
         let (key, value) = [limit, request].into_iter().find_map(|key| Some((key, found.given(key)?)))?;
@@ -41,8 +41,8 @@ pub fn charts(found: &Found) -> Vec<String> {
     memory.into_iter().chain(cpu).flatten().collect()
 }
 
-/// Bars up to the new value, which is a line, and what was above it in a row of its own; `?` where there is no data. `None`: there
-/// is nothing to draw.
+/// A bar chart with the new value as a line and usage above it in the top row. `?` marks missing data. `None` if there
+/// is no data at all.
 fn chart(line: &Line, key: Key, new: u64) -> Option<[String; ROWS]> {
     let most = line.highest.iter().flatten().copied().max()?;
     let part = |value: u64, of: u64, steps: usize| {

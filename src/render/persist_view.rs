@@ -1,4 +1,4 @@
-//! What persists the values of a workload, as a page, as a table of policies, and as JSON.
+//! Output of `persist status`: the detail page, the policy table and JSON.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use crate::core::resources::ContainerResources;
 use crate::core::status::ending_word;
 use crate::core::workload::WorkloadRef;
 
-/// A policy with what it is good for.
+/// An installed policy and its role.
 pub struct Policy {
     pub installed: Installed,
     pub role: Role,
@@ -26,7 +26,7 @@ impl Policy {
     }
 }
 
-/// Everything that is shown of one workload.
+/// The persistence status of one workload.
 pub struct PersistView<'a> {
     pub workload: &'a WorkloadRef,
     pub record: &'a Record,
@@ -34,12 +34,12 @@ pub struct PersistView<'a> {
     pub policies: Vec<Policy>,
     /// Why the policies could not be read.
     pub unseen: Option<String>,
-    /// The revision that a dry run of a change brought into the template; `None` where none did, or none could be made.
+    /// The revision that a dry-run update wrote into the template; `None` if there was none or the dry run failed.
     pub next: Option<String>,
     pub now: Timestamp,
 }
 
-/// One workload in lines of at most `columns`.
+/// The detail page, wrapped to `columns`.
 pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
     let mut page = Page::new(columns);
     page.field("namespace", &text::clean(&view.workload.namespace));

@@ -1,5 +1,4 @@
-//! The samples of a run's analyses over time: for each look its verdict, a bar for each pod that is kept, and the line
-//! that the pod must not cross.
+//! A run's measurements over time: each verdict, and a bar with its cutoff for each recorded pod.
 
 use jiff::Timestamp;
 
@@ -10,16 +9,16 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::look::{Look, PodLook};
 use crate::core::journal::{RunStarted, StepRecord};
 
-/// Cells of a bar.
+/// Width of a bar.
 const CELLS: u64 = 20;
 const CELL_COLUMNS: usize = 20;
 
-/// Lines for all steps that were analysed; empty without an analysis.
+/// Lines for every analyzed step; empty without an analysis.
 pub fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
     let mut out = Vec::new();
     for step in steps.iter().filter(|step| !step.looks.is_empty()) {
         let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
-        // One scale for all looks of an evaluator, so that bars can be compared over time.
+        // Use one scale per evaluator, so that bars are comparable over time.
         let evaluators = step.looks.iter().map(|look| look.evaluator.as_str());
         for evaluator in unique(evaluators) {
             let looks = step.looks.iter().filter(|look| look.evaluator == evaluator).collect::<Vec<_>>();
@@ -69,7 +68,7 @@ fn value(pod: &PodLook) -> Option<Decimal> {
     pod.sample.state.measured().map(|measured| measured.value)
 }
 
-/// `████████┃···········`: filled up to the value, with a stroke at the line.
+/// `████████┃···········`: filled up to the value, with a mark at the cutoff.
 fn bar(pod: &PodLook, most: Decimal) -> String {
     let cell = |value: Decimal| {
         let (value, most) = (value.get_millionths().max(0).unsigned_abs(), most.get_millionths().unsigned_abs().max(1));

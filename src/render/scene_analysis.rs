@@ -1,4 +1,4 @@
-//! The analysis in the live view: a line for each evaluator, and what was measured of each pod beside the pod.
+//! The analysis in the live view: a line per evaluator, and each pod's value in its row.
 
 use super::look;
 use super::look_line;
@@ -34,7 +34,7 @@ impl Scene {
         }
     }
 
-    /// As many lines as there are evaluators, from the first moment on: nothing below moves when an answer comes.
+    /// One line per evaluator from the start, so that the layout does not shift when results arrive.
     pub(super) fn analysis_lines(&self) -> Vec<Line> {
         let wide = self.analysis.iter().map(|(name, _)| text::width(name)).max().unwrap_or(0);
         self.analysis

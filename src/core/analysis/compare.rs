@@ -1,7 +1,7 @@
-//! Where the line is for each canary pod: the threshold, the control group and the pod's own past, whichever is highest.
+//! Per-pod cutoffs: the highest of the threshold, the control group mean and the pod's own baseline.
 //!
-//! The threshold alone fails workloads that were throttled before anybody touched them, so a pod must also be above the
-//! control group by the margin, and above its own past by the margin once what moved everybody is taken away.
+//! The threshold alone fails workloads that were already throttled. A pod must therefore also exceed the control group
+//! by the margin, and its own baseline by the margin after correcting for the control group's drift.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use super::expected::Group;
 use super::sample::{Measured, PodSample, Standing};
 use crate::core::pod::PodUid;
 
-/// Without a control group the own past has to be exceeded by this much: it moves with the time of day, and even then
-/// nothing is failed on it.
+/// Margin over the baseline when there is no control group. It is wide because load varies with the time of day, and
+/// exceeding it is only inconclusive.
 const MARGIN_ALONE: Decimal = Decimal::percent(30);
 
-/// Above this the share of throttled periods says little: halving the limit of a busy loop moved it by less than the
-/// noise, while the CPU in use halved exactly.
+/// Above this ratio, throttling is saturated and uninformative: halving the limit of a busy loop moved the ratio by
+/// less than the noise, while CPU usage halved exactly.
 const SATURATED: Decimal = Decimal::percent(60);
 
-/// The samples of one look, and of the same pods before the run's first write.
+/// The samples of one measurement, and baseline samples of the same pods from before the run's first write.
 #[derive(Clone, Copy, Debug)]
 pub struct Evidence<'a> {
     /// Canary and control.
@@ -32,40 +32,40 @@ pub struct Evidence<'a> {
 #[serde(rename_all = "lowercase")]
 pub enum Fails {
     No,
-    /// Its value is not known, or there is nothing to hold it against.
+    /// The value is unknown, or there is no control group to compare it with.
     Perhaps,
     Yes,
 }
 
-/// A canary pod with its line.
+/// A canary pod compared with its cutoff.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Judged<'a> {
     pub sample: &'a PodSample,
-    /// Its value before the run touched it.
+    /// The pod's baseline.
     pub past: Option<&'a Measured>,
-    /// Above it the pod fails.
+    /// The pod fails above this cutoff.
     pub line: Decimal,
     pub fails: Fails,
-    /// It uses all of a limit that is lower than what it used before.
+    /// The pod uses all of a new limit that is below its previous usage.
     pub capped: bool,
 }
 
-/// What the control group says.
+/// Statistics of the control group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Control {
-    /// The mean of the measured control pods; `None`: there is no control group to speak of.
+    /// Mean of the measured control pods; `None` without a usable control group.
     pub mean: Option<Decimal>,
-    /// How much the control pods moved since before the run, the same pods on both sides.
+    /// Mean change since the baseline, over control pods measured both times.
     pub drift: Option<Decimal>,
-    /// CPU in use, now and before, of the same control pods: millicores.
+    /// Current and baseline CPU usage of those pods, in millicores.
     pub usage: Option<(u64, u64)>,
 }
 
-/// The comparison of one look.
+/// The comparison of canary and control pods in one measurement.
 pub struct Comparison<'a> {
     pub rules: &'a Rules,
     pub control: Control,
-    /// Pods that something is expected of.
+    /// Canary pods that are expected to have a value.
     pub judged: Vec<Judged<'a>>,
     past: BTreeMap<&'a PodUid, &'a Measured>,
 }
@@ -101,7 +101,7 @@ impl<'a> Comparison<'a> {
         Judged { sample, past, line, fails, capped: false }
     }
 
-    /// The highest of threshold, control and own past.
+    /// The cutoff for a pod with this baseline.
     pub fn line(&self, past: Option<Decimal>) -> Decimal {
         let Rules { threshold, margin: Some(margin), .. } = *self.rules else { return self.rules.threshold };
         let above_control = self.control.mean.map(|mean| mean.plus(margin));
@@ -113,7 +113,7 @@ impl<'a> Comparison<'a> {
         [above_control, above_past].into_iter().flatten().fold(threshold, Decimal::max)
     }
 
-    /// A pod above its line fails only where there was a control group to hold it against.
+    /// The result for a pod above its cutoff. Relative rules need a control group for a definite failure.
     pub const fn confidence(&self) -> Fails {
         if self.rules.margin.is_some() && self.control.mean.is_none() { Fails::Perhaps } else { Fails::Yes }
     }
@@ -122,8 +122,8 @@ impl<'a> Comparison<'a> {
         self.rules.saturates && [self.control.mean, past].into_iter().flatten().any(|value| value > SATURATED)
     }
 
-    /// Of a saturated pod: it uses its whole limit, that is clearly less than before, and the control group goes on as
-    /// it was. Then the new limit, and nothing else, holds it back.
+    /// Judges a saturated pod. The new limit is the cause if the pod uses all of it, that is clearly less than before,
+    /// and the control group's usage is unchanged.
     fn judge_by_usage(
         &self,
         sample: &'a PodSample,
@@ -143,7 +143,7 @@ impl<'a> Comparison<'a> {
         Judged { sample, past, line, fails, capped }
     }
 
-    /// A capped pod fails only beside a control group whose use did not change.
+    /// A capped pod fails only if the control group's usage stayed within 10 % of its baseline.
     pub fn usage_confidence(&self) -> Fails {
         match self.control.usage {
             Some((now, before)) if now * 10 >= before * 9 && now * 10 <= before * 11 => Fails::Yes,
@@ -151,20 +151,20 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// CPU in use of canary pods that are measured on both sides, now and before: millicores.
+    /// Current and baseline CPU usage of the canary pods measured both times, in millicores.
     pub fn canary_usage(&self) -> Option<(u64, u64)> {
         paired_usage(self.judged.iter().filter_map(|pod| Some((pod.sample.state.measured()?, pod.past?))))
     }
 
-    /// Canary and control alike got less than 70 % of the CPU they had: they were starved, or had less to do. No
-    /// throttling proves nothing then.
+    /// Whether both groups use less than 70 % of their baseline CPU, through contention or lower load. The absence of
+    /// throttling then shows nothing.
     pub fn is_starved(&self) -> bool {
         let fell = |usage: Option<(u64, u64)>| usage.is_some_and(|(now, before)| now * 10 < before * 7);
         self.rules.saturates && fell(self.canary_usage()) && fell(self.control.usage)
     }
 
-    /// The control group is above the threshold now, was not before, and moved by more than the margin: something else
-    /// happened to everybody.
+    /// Whether the control group crossed the threshold and rose by more than the margin, which points to a cause other
+    /// than the resize.
     pub fn everybody_moved(&self) -> bool {
         let Control { mean: Some(mean), drift: Some(drift), .. } = self.control else { return false };
         let threshold = self.rules.threshold;
@@ -172,7 +172,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// At least 90 % of the limit in use, and at most 80 % of what was in use before.
+/// Whether usage is at least 90 % of the limit and at most 80 % of the baseline.
 pub fn is_capped(usage: u64, limit: u64, before: u64) -> bool {
     usage * 10 >= limit * 9 && usage * 10 <= before * 8
 }
@@ -184,8 +184,7 @@ fn paired_usage<'a>(pairs: impl Iterator<Item = (&'a Measured, &'a Measured)>) -
 }
 
 impl Control {
-    /// At least half of the control pods that should have a value must have one: a few that happen to be scraped are
-    /// not the group.
+    /// Requires values for at least half of the expected control pods; fewer are not representative.
     fn of(now: &[PodSample], past: &BTreeMap<&PodUid, &Measured>) -> Self {
         let control = || now.iter().filter(|sample| sample.group == Group::Control);
         let unknown = control().filter(|sample| sample.state.standing() == Standing::Unknown).count();

@@ -1,5 +1,5 @@
-//! A number with six decimals: what thresholds, margins and samples are written in. Comparing two of them is comparing
-//! integers, so a value that is exactly at its threshold is at its threshold on every machine.
+//! Fixed-point numbers with six decimals for thresholds, margins and samples. Comparisons are integer comparisons, so
+//! they are exact on every machine.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 const ONE: i64 = 1_000_000;
 
-/// Millionths. Reaches to 9.2e12, which is enough for bytes of memory and for every ratio.
+/// A number in millionths. The range of 9.2e12 covers memory sizes in bytes and every ratio.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Decimal(i64);
 
@@ -42,7 +42,7 @@ impl Decimal {
         Some(Self(i64::try_from(scaled).unwrap_or(i64::MAX)))
     }
 
-    /// The nearest decimal; `None` for what is no number, or too large to be held.
+    /// The nearest decimal; `None` if the value is not finite or out of range.
     #[expect(clippy::cast_possible_truncation, reason = "the range was checked")]
     pub fn from_f64(value: f64) -> Option<Self> {
         let scaled = (value * 1e6).round();
@@ -61,13 +61,13 @@ impl Decimal {
         self.0
     }
 
-    /// For people and pictures only; nothing is decided by it.
-    #[expect(clippy::cast_precision_loss, reason = "a picture has fewer digits than that")]
+    /// For display and charts only, never for decisions.
+    #[expect(clippy::cast_precision_loss, reason = "display needs fewer digits")]
     pub fn to_f64(self) -> f64 {
         self.0 as f64 / 1e6
     }
 
-    /// The arithmetic mean, rounded towards zero; `None` of nothing.
+    /// The arithmetic mean, rounded towards zero; `None` if there are no values.
     pub fn mean(values: impl IntoIterator<Item = Self>) -> Option<Self> {
         let (mut sum, mut n) = (0i128, 0i128);
         for value in values {
@@ -120,7 +120,7 @@ impl FromStr for Decimal {
 
 impl Serialize for Decimal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // A JSON number, so that programs need not parse a text; f64 holds six decimals of what occurs here.
+        // A JSON number is easier to consume than a string, and f64 keeps six decimals at these magnitudes.
         if self.0 % ONE == 0 { serializer.serialize_i64(self.0 / ONE) } else { serializer.serialize_f64(self.to_f64()) }
     }
 }

@@ -1,7 +1,7 @@
-//! What an evaluator is: a question of constant size, how a container's sample is read from the answer, and the rules it
-//! is judged by. Everything else (aggregation, control group, looks, record) is the same for all of them.
+//! The `Evaluator` trait: constant-size queries, how to read a container's sample from the result, and the rules to
+//! judge it by. Aggregation, the control group, repetition and recording are shared.
 //!
-//! A new one is a file in `evaluators/` and a line in `KNOWN`.
+//! To add an evaluator, add a file to `evaluators/` and register it here.
 
 use jiff::Timestamp;
 
@@ -14,7 +14,7 @@ use super::selector::Selector;
 use super::series::Answer;
 use super::window::{Indexed, Readings, Window};
 
-/// Every evaluator by name, and how it is made from the policy.
+/// The registry of evaluators: name and constructor.
 const KNOWN: &[(&str, Make)] = &[
     (cpu_throttling::NAME, cpu_throttling::make),
     (cpu_pressure::NAME, cpu_pressure::make),
@@ -25,7 +25,7 @@ const KNOWN: &[(&str, Make)] = &[
 
 type Make = fn(&AnalysisPolicy, &Chosen) -> Vec<Box<dyn Evaluator>>;
 
-/// The names that `--analyze` takes.
+/// The values accepted by `--analyze`.
 pub const NAMES: [&str; KNOWN.len()] = {
     let mut names = [""; KNOWN.len()];
     let mut i = 0;
@@ -39,25 +39,25 @@ pub const NAMES: [&str; KNOWN.len()] = {
 /// How samples become a verdict.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rules {
-    /// Above it a pod may fail; exactly at it, it does not.
+    /// A pod can fail only strictly above this value.
     pub threshold: Decimal,
-    /// How far above control and past; `None`: the threshold alone.
+    /// Required distance above the control group and the baseline; `None` uses the threshold alone.
     pub margin: Option<Decimal>,
-    /// The least and the greatest value there can be; `None`: there is no such bound.
+    /// Lower and upper bounds of the metric, if any.
     pub least: Option<Decimal>,
     pub greatest: Option<Decimal>,
-    /// The value saturates, and CPU use tells more than it does: above 0.6 usage is judged instead.
+    /// The metric saturates above 0.6, where CPU usage is judged instead.
     pub saturates: bool,
-    /// A pass needs a pod that had work to do.
+    /// A pass requires at least one pod under load.
     pub needs_work: bool,
-    /// In how many disjoint windows a Fail must be seen.
+    /// Number of non-overlapping windows that must fail.
     pub looks: u8,
-    /// `value < threshold` fails: the samples are turned round before they are judged.
+    /// Fail on `value < threshold`. Samples are negated before they are judged.
     pub below: bool,
 }
 
 impl Rules {
-    /// Threshold alone, no bounds, seen as often as the policy says.
+    /// Rules with only a threshold, no bounds, and the policy's number of windows.
     pub fn absolute(threshold: Decimal, policy: &AnalysisPolicy) -> Self {
         Self {
             threshold,
@@ -72,25 +72,25 @@ impl Rules {
     }
 }
 
-/// Texts to ask, and when and what they are about.
+/// The `PromQL` queries of one evaluator at one evaluation time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Question {
     pub evaluator: String,
-    /// Evaluated at this moment (`time=`).
+    /// Evaluation time (`time=`).
     pub at: Timestamp,
-    /// Empty where nothing has to be asked.
+    /// Empty if the evaluator needs only pod status.
     pub queries: Vec<String>,
-    /// About the canary pods' own past: before the run's first write.
+    /// The queries fetch the baseline from before the run's first write.
     pub past: bool,
 }
 
-/// One kind of evidence.
+/// One signal that the analysis judges.
 pub trait Evaluator: Send + Sync {
-    /// What the view and the record call it.
+    /// The name used in output and in the record.
     fn name(&self) -> String;
 
-    /// The queries, whose answers are read together; none when pod status tells everything. Their length does not depend on
-    /// the number of pods.
+    /// The queries, whose results are merged; empty if pod status is enough. Their length does not depend on the number
+    /// of pods.
     fn queries(&self, selector: &Selector<'_>) -> Vec<String>;
 
     fn rules(&self) -> Rules;
@@ -98,7 +98,7 @@ pub trait Evaluator: Send + Sync {
     /// One container's sample.
     fn sample(&self, container: &ExpectedContainer, readings: &Readings<'_>, window: &Window) -> State;
 
-    /// One pod's sample; most evaluators look at each container by itself.
+    /// One pod's sample. By default, containers are sampled separately and combined.
     fn pod_sample(&self, pod: &ExpectedPod, indexed: &Indexed<'_>, window: &Window) -> PodSample {
         let containers = pod
             .containers
@@ -107,18 +107,18 @@ pub trait Evaluator: Send + Sync {
         PodSample::of_containers(pod.uid.clone(), pod.name.clone(), pod.group, containers)
     }
 
-    /// What a person should know although it decides nothing.
+    /// Notes for the user that do not affect the verdict.
     fn remarks(&self, _expected: &Expected, _indexed: &Indexed<'_>) -> Vec<String> {
         Vec::new()
     }
 
-    /// Metric names that must be there at all, for the check before anything is changed.
+    /// Metrics that preflight requires to exist.
     fn metrics(&self) -> &'static [&'static str] {
         &[]
     }
 }
 
-/// The evaluators that a policy asks for, in its order.
+/// The evaluators that a policy selects, in order.
 pub fn evaluators(policy: &AnalysisPolicy) -> Vec<Box<dyn Evaluator>> {
     let make = |chosen: &Chosen| {
         let known = KNOWN.iter().find(|(name, _)| *name == chosen.name);

@@ -1,4 +1,4 @@
-//! Who should have a sample: the pods of the workload, told apart into canary and control before anything is asked.
+//! The pods that are expected to have a sample, split into canary and control before any query is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,35 +9,35 @@ use crate::core::health::Restarts;
 use crate::core::pod::{ContainerRole, ContainerState, PodPhase, PodUid, PodView};
 use crate::core::workload::WorkloadRef;
 
-/// What a pod is for the comparison.
+/// A pod's group in the comparison.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Group {
     /// Resized by this run.
     Canary,
-    /// A pod of the workload that the run has not touched.
+    /// Not changed by this run.
     Control,
 }
 
-/// A CPU limit, as far as throttling depends on it.
+/// The CPU limit that can throttle a container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CpuLimit {
-    /// Nothing can be throttled, and no counter exists.
+    /// No limit, so there is no throttling and no counter.
     None,
     Millicores(u64),
-    /// `spec.resources` of the pod limits it; how much of it the container gets is not ours to know.
+    /// Limited by pod-level `spec.resources`; the container's share is unknown.
     OfThePod,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedContainer {
     pub cpu_limit: CpuLimit,
-    /// Bytes, as the runtime has it.
+    /// The actual limit in bytes.
     pub memory_limit: Option<u64>,
-    /// When the running container was started; `None` when it does not run, or nobody said.
+    /// Start time of the running container; `None` if it is not running or the time is not reported.
     pub started: Option<Timestamp>,
     pub running: bool,
-    /// Restarts since before the run touched the pod, beyond those its resizes explain.
+    /// Restarts since the run selected the pod, excluding those caused by resizes.
     pub restarts: u32,
 }
 
@@ -46,33 +46,33 @@ pub struct ExpectedPod {
     pub uid: PodUid,
     pub name: Box<str>,
     pub group: Group,
-    /// Deleted, being deleted, finished, or replaced by another of the same name.
+    /// Deleted, terminating, finished, or replaced by a pod of the same name.
     pub gone: bool,
-    /// The containers that the recommendation names: a busy sidecar must not hide a throttled neighbour, and what kapr
-    /// did not touch must not fail the change.
+    /// Only the containers in the recommendation: a busy sidecar must not mask a throttled container, and an unchanged
+    /// container must not fail the run.
     pub containers: BTreeMap<Box<str>, ExpectedContainer>,
 }
 
-/// All pods that an answer is read for.
+/// All pods that a query result is read for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Expected {
     pub workload: WorkloadRef,
     pub pods: Vec<ExpectedPod>,
 }
 
-/// A canary pod as the run knows it.
+/// What the run recorded about a canary pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Canary<'a> {
     pub name: &'a str,
-    /// Restart counts from before the run touched the pod.
+    /// Restart counts from before the first resize.
     pub before: &'a Restarts,
-    /// Restarts that the run's resizes explain.
+    /// Restarts caused by the run's resizes.
     pub explained: &'a Restarts,
 }
 
 impl Expected {
-    /// `canary`: the pods of the run that shall be judged. `control`: the pods it may be compared with. `pods`: every pod
-    /// of the workload as it was last seen. `targeted`: the containers of the recommendation.
+    /// `canary` and `control` select from `pods`, the last observed pods of the workload. `targeted` names the
+    /// containers in the recommendation.
     pub fn new<'a>(
         workload: &WorkloadRef,
         targeted: &BTreeSet<Box<str>>,

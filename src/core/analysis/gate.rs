@@ -1,7 +1,7 @@
-//! The settle gate: a look makes sense once every canary pod has been at target, running and ready, without a restart,
-//! for the whole window and for what the counters lag behind.
+//! The settle gate. A measurement is valid once every canary pod has been at target, running and ready, without a
+//! restart, for the whole window plus the collection lag.
 //!
-//! With a gate of W alone the pods' past leaks into the window: nine of nine resizes showed throttling that was over.
+//! Waiting only for the window lets old data leak in: nine of nine resizes showed throttling that had already ended.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,19 +13,19 @@ use super::policy::AnalysisPolicy;
 use crate::core::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::time::after;
 
-/// What was measured of the server before anything was changed.
+/// Timing of the metrics server, measured in preflight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Server {
-    /// S: the distance of the points of a series, as it was found.
+    /// S: the observed scrape interval.
     #[serde(with = "crate::core::policy::duration_text")]
     pub interval: Duration,
-    /// How far its clock is from ours, either way.
+    /// Absolute clock skew between the server and this machine.
     #[serde(with = "crate::core::policy::duration_text")]
     pub skew: Duration,
 }
 
-/// Why a pod holds the gate shut, whatever the time.
+/// Why a pod keeps the gate closed regardless of time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub enum Unsettled {
     NotAtTarget,
@@ -33,22 +33,22 @@ pub enum Unsettled {
     NotReady,
 }
 
-/// The gate of a step.
+/// The settle gate of a step.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Gate {
-    /// When it opens if nothing happens; `None` while a pod is not settled.
+    /// When the gate opens if nothing changes; `None` while a pod is unsettled.
     pub opens: Option<Timestamp>,
-    /// The pod that opens it last, and why where it is not only a matter of time.
+    /// The pod that the gate waits for longest, with the reason if it is unsettled.
     pub last: Option<(Box<str>, Option<Unsettled>)>,
 }
 
-/// W + H + S + skew.
+/// The settle time: lookback + collection lag + scrape interval + clock skew.
 pub fn length(policy: &AnalysisPolicy, server: &Server) -> Duration {
     [policy.collection_lag, server.interval, server.skew].into_iter().fold(policy.lookback, Duration::saturating_add)
 }
 
-/// Since when a pod is as the analysis wants it. `at_target`: since when it has been seen at target without a break.
+/// When the pod settled. `at_target` is the time since which it has been continuously at target.
 pub fn settled(
     view: &PodView,
     targeted: &BTreeSet<Box<str>>,
@@ -60,7 +60,7 @@ pub fn settled(
             continue;
         }
         match container.state {
-            // A restart moves the start, and with it the gate.
+            // A restart resets the gate.
             ContainerState::Running { since: started, .. } => since = since.max(started.unwrap_or(since)),
             ContainerState::Waiting { .. } | ContainerState::Terminated(_) | ContainerState::Unknown => {
                 return Err(Unsettled::NotRunning);
@@ -71,7 +71,7 @@ pub fn settled(
 }
 
 impl Gate {
-    /// Of pods by name, each with the result of [`settled`]. A gate of no pods is open: there is nothing to wait for.
+    /// Builds the gate from each pod's name and [`settled`] result. Without pods, the gate is open.
     pub fn new(pods: impl IntoIterator<Item = (Box<str>, Result<Timestamp, Unsettled>)>, length: Duration) -> Self {
         let mut latest: Option<(Box<str>, Timestamp)> = None;
         for (name, settled) in pods {

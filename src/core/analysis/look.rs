@@ -1,4 +1,4 @@
-//! One look: what was asked, what came, how it was judged. Complete in itself: the view shows it, the record keeps it.
+//! One measurement: the query, its samples and the verdict. Self-contained, so that it can be displayed and recorded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,20 +18,20 @@ use super::verdict::{Rule, Verdict, judge};
 use super::window::{Indexed, Window};
 use crate::core::policy::duration_text;
 
-/// Pods whose samples stay in the record: a look at five thousand pods must fit.
+/// Maximum pod samples stored per measurement, so that a measurement of 5,000 pods fits the record.
 const KEPT_PODS: usize = 40;
 
-/// What one look at one evaluator came to.
+/// The result of running one evaluator once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Look {
     pub evaluator: String,
-    /// When it was asked, which is where the window ends.
+    /// Evaluation time, which is the end of the window.
     pub at: Timestamp,
     #[serde(with = "duration_text")]
     pub lookback: Duration,
     pub outcome: Outcome,
-    /// Empty where nothing had to be asked.
+    /// Empty if no query was needed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub query: String,
     pub threshold: Decimal,
@@ -39,9 +39,9 @@ pub struct Look {
     /// Empty without a control group.
     #[serde(default, skip_serializing_if = "Tally::is_empty")]
     pub control: Tally,
-    /// Canary pods, those that fail and those with the greatest values first. `canary.pods` says how many there were.
+    /// Canary pods, worst first. May be truncated; `canary.pods` has the full count.
     pub pods: Vec<PodLook>,
-    /// What the server said, and what a person should know beside the verdict.
+    /// Server warnings and evaluator notes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
 }
@@ -50,45 +50,45 @@ pub struct Look {
 #[serde(tag = "outcome", rename_all_fields = "camelCase")]
 pub enum Outcome {
     Judged(Verdict),
-    /// Nothing could be asked, or nothing that could be read came back.
+    /// The query failed, or its response was unreadable.
     Error {
         message: String,
-        /// Asking again will not help: a wrong query, a missing right.
+        /// A retry will not help, as with an invalid query or a missing permission.
         lasting: bool,
     },
 }
 
-/// A group in numbers.
+/// Summary statistics of the canary or control group.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Tally {
     pub pods: usize,
-    /// Pods by the name of their state.
+    /// Pod counts by state name.
     pub states: BTreeMap<String, usize>,
-    /// Of the measured pods.
+    /// Mean of the measured pods.
     pub mean: Option<Decimal>,
-    /// Of the same pods before the run, as far as they were measured then.
+    /// Baseline mean of the group's pods that have one.
     pub past: Option<Decimal>,
-    /// Canary pods above their line.
+    /// Canary pods above their cutoff.
     #[serde(default)]
     pub failing: usize,
 }
 
-/// One canary pod in a look.
+/// One canary pod's result in a measurement.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodLook {
     #[serde(flatten)]
     pub sample: PodSample,
     pub past: Option<Decimal>,
-    /// Above it the pod fails: the highest of threshold, control group and own past.
+    /// The pod's cutoff: the highest of threshold, control group and baseline.
     pub line: Option<Decimal>,
     pub fails: Fails,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub capped: bool,
 }
 
-/// What the answers to the questions of one evaluator were: now, and in the past where that was asked.
+/// One evaluator's query results: current, and baseline if requested.
 #[derive(Clone, Copy, Debug)]
 pub struct Answers<'a> {
     pub now: &'a Answer,
@@ -114,7 +114,7 @@ impl Tally {
         Self { pods, states, mean: Decimal::mean(measured), past: Decimal::mean(past), failing: 0 }
     }
 
-    /// Pods that should have a value and have none, by state.
+    /// Counts of pods that lack an expected value, by state.
     pub fn unknown(&self) -> impl Iterator<Item = (&str, usize)> {
         const KNOWN: [&str; 4] = ["Measured", "Idle", "NotApplicable", "Gone"];
         self.states.iter().map(|(name, n)| (name.as_str(), *n)).filter(|(name, _)| !KNOWN.contains(name))
@@ -122,7 +122,7 @@ impl Tally {
 }
 
 impl Look {
-    /// Judges the answers.
+    /// Judges the query results.
     pub fn new(
         policy: &AnalysisPolicy,
         evaluator: &dyn Evaluator,
@@ -172,7 +172,7 @@ impl Look {
         }
     }
 
-    /// Nothing came.
+    /// A measurement whose query failed.
     pub fn error(
         policy: &AnalysisPolicy,
         evaluator: &dyn Evaluator,
@@ -194,7 +194,7 @@ impl Look {
         }
     }
 
-    /// As the record keeps it: the pods that matter most.
+    /// A copy for the record, truncated to the worst pods.
     pub fn for_record(&self) -> Self {
         let mut kept = self.clone();
         kept.pods.truncate(KEPT_PODS);
@@ -209,7 +209,7 @@ impl Look {
     }
 }
 
-/// Samples of a rule that fails below its threshold, as one that fails above it; applied twice they are as they were.
+/// Negates the samples of a `below` rule so that it can be judged as an `above` rule. Applying it twice restores them.
 fn turned(mut samples: Vec<PodSample>, rules: &Rules) -> Vec<PodSample> {
     if rules.below {
         for sample in &mut samples {
@@ -239,7 +239,7 @@ fn pod_looks(comparison: &Comparison<'_>, now: &[PodSample], rules: &Rules) -> V
         .filter(|sample| sample.group == Group::Canary && sample.state.standing() == super::sample::Standing::Left)
         .map(|sample| PodLook { sample: sample.clone(), past: None, line: None, fails: Fails::No, capped: false });
     let mut pods = judged.chain(left).collect::<Vec<_>>();
-    // Worst first: what fails, then what is not known, then by value; names settle the rest.
+    // Worst first: failing, then unknown, then by value and name.
     let value = |pod: &PodLook| pod.sample.state.measured().map(|measured| measured.value);
     pods.sort_by(|a, b| (b.fails, value(b)).cmp(&(a.fails, value(a))).then_with(|| a.sample.name.cmp(&b.sample.name)));
     if rules.below {
@@ -250,7 +250,7 @@ fn pod_looks(comparison: &Comparison<'_>, now: &[PodSample], rules: &Rules) -> V
     pods
 }
 
-/// The questions about several metrics as one that shows the same points, for whoever wants to ask Prometheus himself.
+/// Merges per-metric queries into one equivalent query that users can run themselves.
 fn as_one(queries: &[String]) -> String {
     let parts = queries.iter().filter_map(|query| query.split_once('{')).collect::<Vec<_>>();
     match parts.first() {

@@ -1,8 +1,8 @@
-//! From looks to a decision: what has been seen, what is waited for, when enough is enough.
+//! The analysis state machine: from measurements to a decision.
 //!
-//! A Fail must be seen in disjoint windows: looks that overlap repeat the same noise (a second look after 2 s agrees
-//! with a false first one in 80 to 93 of 100 cases, after a whole window in 5). That nothing could be asked, or that
-//! nothing can be told, never passes and never denies.
+//! A failure must repeat in non-overlapping windows, because overlapping ones share their noise: a measurement 2 s
+//! after a false failure confirmed it in 80 to 93 of 100 cases, one a full window later in 5. Errors and inconclusive
+//! results never count as a pass and never deny a revision.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,42 +19,41 @@ use super::selector::Selector;
 use super::verdict::{Verdict, Why};
 use crate::core::time::{after, elapsed};
 
-/// Errors in a row before the run is held.
+/// Consecutive errors before the analysis is inconclusive.
 pub const MAX_ERRORS: u32 = 4;
 
-/// The first wait after an error; it doubles.
+/// Initial backoff after an error; doubles on each retry.
 const FIRST_RETRY: Duration = Duration::from_secs(5);
 
-/// No look comes sooner after an inconclusive one.
+/// Minimum interval after an inconclusive measurement.
 const LEAST_REPEAT: Duration = Duration::from_secs(10);
 
-/// Where the analysis of one step stands. Made again by the fold: `new`, then `looked` for each recorded look, and
-/// `resumed` where another process took over.
+/// The analysis state of one step. Rebuilt by replaying the recorded measurements and resumes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AnalysisState {
-    /// The pause was over.
+    /// When the step's pause ended.
     pub began: Timestamp,
-    /// Looks that changed something, oldest first.
+    /// Measurements that changed the state, oldest first.
     pub looks: Vec<Look>,
     /// By evaluator.
     pub progress: BTreeMap<String, Progress>,
-    /// Since when looks have been possible: the timeout counts from here.
+    /// Time of the first measurement, where the timeout starts.
     pub open_since: Option<Timestamp>,
-    /// Errors in a row.
+    /// Consecutive errors.
     pub errors: u32,
-    /// When the last look was taken, whatever it said.
+    /// Time of the last measurement, whatever its result.
     pub last_at: Option<Timestamp>,
 }
 
-/// What has been found of one evaluator.
+/// The state of one evaluator.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {
-    /// Ends of the windows in which it failed: since the last Pass, disjoint.
+    /// End times of the non-overlapping failed windows since the last pass.
     pub failed: Vec<Timestamp>,
     pub settled: Option<Settled>,
-    /// What the last look said when it could not tell.
+    /// Set if the last measurement was inconclusive or an error.
     pub doubt: Option<Doubt>,
 }
 
@@ -66,13 +65,13 @@ pub enum Settled {
     Failed,
 }
 
-/// Why the last look was of no use.
+/// Why the last measurement gave no pass or fail.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Doubt {
     Inconclusive(Why),
     Error(String),
-    /// Asking again would not help: a wrong query, a missing right.
+    /// A permanent error, such as an invalid query or a missing permission.
     Lasting(String),
 }
 
@@ -85,42 +84,42 @@ impl fmt::Display for Doubt {
     }
 }
 
-/// What to do now.
+/// The next action of the analysis.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// Nothing before `until`; `None` where only a change of the pods ends the wait.
+    /// Wait until `until`, or until the pods change if it is `None`.
     Wait {
         until: Option<Timestamp>,
         why: Waiting,
     },
-    /// Ask about these evaluators, by their place in the policy's list.
+    /// Query these evaluators, by index in the policy's list.
     Ask(Vec<usize>),
     Conclude(Decision),
 }
 
-/// What an analysis waits for.
+/// What the analysis is waiting for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "for", rename_all_fields = "camelCase")]
 pub enum Waiting {
-    /// The settle gate; the pod that opens it last.
+    /// The settle gate, and the pod it waits for longest.
     Gate { pod: Option<Box<str>> },
-    /// A second window that does not overlap the one in which it failed.
+    /// A second window that does not overlap the failed one.
     SecondLook { evaluator: String },
-    /// The time to ask again, after an answer that told nothing.
+    /// The interval after an inconclusive measurement.
     AnotherLook { evaluator: String, why: String },
-    /// The time to try again, after nothing came.
+    /// The backoff after an error.
     Retry { errors: u32, message: String },
 }
 
-/// What the analysis came to.
+/// The result of the analysis.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "decision", rename_all_fields = "camelCase")]
 pub enum Decision {
-    /// Every evaluator passed, or had nothing to ask about; those are named.
+    /// Every evaluator passed or did not apply; `skipped` names the latter.
     Pass { skipped: Vec<String> },
-    /// Seen often enough: roll back, deny. The looks are the evidence.
+    /// Enough windows failed: roll back and deny the revision.
     Fail { evaluator: String },
-    /// Cannot be told; `action` is what `--on-inconclusive` says. Nothing is denied.
+    /// No verdict; `action` comes from `--on-inconclusive`. The revision is not denied.
     Inconclusive { evaluator: String, why: String, action: OnInconclusive },
 }
 
@@ -129,7 +128,7 @@ impl AnalysisState {
         Self { began, looks: Vec::new(), progress: BTreeMap::new(), open_since: None, errors: 0, last_at: None }
     }
 
-    /// Another process goes on, or a person asked to: what was seen counts, what was waited in vain does not.
+    /// Handles a resume or takeover: keeps the measurements, and resets the timeout and the error count.
     pub fn resumed(&mut self, at: Timestamp) {
         self.began = self.began.max(at);
         self.open_since = None;
@@ -140,7 +139,7 @@ impl AnalysisState {
         }
     }
 
-    /// Whether this look tells something that the record does not know yet.
+    /// Whether the measurement should be recorded. Repeats of the same error or inconclusive reason are not.
     pub fn is_news(&self, look: &Look) -> bool {
         let last = self.progress.get(&look.evaluator).and_then(|progress| progress.doubt.as_ref());
         match &look.outcome {
@@ -152,7 +151,7 @@ impl AnalysisState {
         }
     }
 
-    /// Takes one round of looks in, one for each evaluator that was asked.
+    /// Applies one round of measurements, one per queried evaluator.
     pub fn looked(&mut self, policy: &AnalysisPolicy, evaluators: &[Box<dyn Evaluator>], round: Vec<Look>) {
         let mut errors = false;
         for look in round {
@@ -170,7 +169,7 @@ impl AnalysisState {
         self.errors = if errors { self.errors + 1 } else { 0 };
     }
 
-    /// What to do. `evaluators` are those of the policy, in its order.
+    /// The next action. `evaluators` are the policy's, in order.
     pub fn next(
         &self,
         policy: &AnalysisPolicy,
@@ -213,7 +212,7 @@ impl AnalysisState {
         self.open(policy, server, &open, now)
     }
 
-    /// The gate is shut. It opens by itself, or the pods never settle and the timeout ends it.
+    /// The next action while the gate is closed: wait, or time out if the pods never settle.
     fn shut(
         &self,
         policy: &AnalysisPolicy,
@@ -261,13 +260,13 @@ impl AnalysisState {
         }
     }
 
-    /// When the next look at this evaluator makes sense.
+    /// When this evaluator's next measurement is due.
     fn due(&self, policy: &AnalysisPolicy, server: &Server, name: &str) -> (Timestamp, Waiting) {
         let progress = self.progress.get(name);
         let second = progress.and_then(|progress| progress.failed.last()).map(|failed| after(*failed, policy.lookback));
         let doubt = progress.and_then(|progress| progress.doubt.as_ref());
-        // A value above the threshold that nothing can be held against must not be asked about until noise has taken it
-        // below: windows that overlap are one window.
+        // Wait a full window after a value above the threshold that cannot be compared. Frequent retries would
+        // eventually pass on noise.
         let pace = match doubt {
             Some(Doubt::Inconclusive(Why::NoControl { .. } | Why::EverybodyMoved)) => policy.lookback,
             Some(_) | None => server.interval.max(LEAST_REPEAT),
@@ -285,7 +284,7 @@ impl AnalysisState {
         }
     }
 
-    /// When the analysis gives up: the timeout after looks became possible, and after a second look became possible.
+    /// The deadline: the timeout counts from when the first measurement, or a confirming one, became possible.
     fn deadline(&self, policy: &AnalysisPolicy, server: &Server, open: &[(usize, &String)]) -> Timestamp {
         let start = self.open_since.unwrap_or_else(|| after(self.began, length(policy, server)));
         let second = open
@@ -295,7 +294,7 @@ impl AnalysisState {
         after(second.fold(start, Timestamp::max), policy.analysis_timeout)
     }
 
-    /// The worst doubt about an open evaluator: what lasts, then what could not be asked, then what cannot be told.
+    /// The worst problem among undecided evaluators: permanent error, then transient error, then inconclusive.
     fn doubt<'a>(&'a self, open: &[(usize, &'a String)]) -> Option<(&'a String, &'a Doubt)> {
         let doubts = open.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.doubt.as_ref()?)));
         doubts.min_by_key(|(_, doubt)| match doubt {
@@ -305,12 +304,12 @@ impl AnalysisState {
         })
     }
 
-    #[expect(clippy::unused_self, reason = "reads as what the state concludes")]
+    #[expect(clippy::unused_self, reason = "a method like the other decision steps")]
     fn inconclusive(&self, policy: &AnalysisPolicy, evaluator: &str, why: String) -> Decision {
         Decision::Inconclusive { evaluator: evaluator.to_owned(), why, action: policy.on_inconclusive }
     }
 
-    /// How long the analysis has gone on, for people.
+    /// How long the analysis has been running.
     pub fn age(&self, now: Timestamp) -> Duration {
         elapsed(self.began, now)
     }
@@ -320,7 +319,7 @@ impl Progress {
     fn take(&mut self, look: &Look, needed: u8) {
         self.doubt = None;
         match &look.outcome {
-            // Noise that did not come again.
+            // Earlier failures did not repeat, so they were noise.
             Outcome::Judged(Verdict::Pass) => {
                 self.failed.clear();
                 self.settled = Some(Settled::Passed);
@@ -342,8 +341,8 @@ impl Progress {
     }
 }
 
-/// The questions of a round: for each evaluator that shall be asked one about now, and one about the time before the
-/// run where its rules compare. Evaluators that ask nothing have an empty query.
+/// The queries of one round: a current set per selected evaluator, and a baseline set if its rules are relative.
+/// Evaluators that read only pod status get an empty set.
 pub fn questions(
     evaluators: &[Box<dyn Evaluator>],
     asked: &[usize],

@@ -1,9 +1,9 @@
-//! Analysis: is the change good for the pods that have it? Decided from raw counters, with a control group, and with the
-//! honest answer "cannot tell" where that is so.
+//! Canary analysis: judges resized pods from raw counters against a control group, and reports inconclusive when the
+//! data is insufficient.
 //!
-//! From question to decision: [`gate`] says when a look makes sense, [`evaluator`] what is asked and how the answer is
-//! read, [`window`] gives each expected container a state, [`compare`] and [`verdict`] make one verdict of the states,
-//! [`looks`] makes a decision of one or more verdicts. Nothing here asks: `engine` does, through `metrics`.
+//! [`gate`] decides when to measure, [`evaluator`] defines the queries, and [`window`] gives each expected container a
+//! state. [`compare`] and [`verdict`] reduce the states to a verdict, and [`AnalysisState`](looks::AnalysisState) turns
+//! verdicts into a decision. `engine` sends the queries through `metrics`.
 
 pub mod compare;
 pub mod decimal;

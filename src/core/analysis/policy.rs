@@ -1,5 +1,5 @@
-//! The settings of the analysis: what is asked, over which window, and where the lines are. Each is a flag of `rollout`
-//! and a field of `analysis` in the policy part of the recommendation file.
+//! Analysis settings: evaluators, window and thresholds. Each is a flag of `rollout` and a field of
+//! `spec.policy.analysis`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,9 +17,9 @@ pub enum Aggregation {
     /// One pod above the line is enough.
     #[default]
     AnyPod,
-    /// More than `percent` of the pods above the line.
+    /// Fail if more than `percent` of the pods are above their cutoff.
     PercentageOfPods,
-    /// The mean of the pods that had work to do.
+    /// Judge the mean of the non-idle pods.
     Average,
 }
 
@@ -27,27 +27,27 @@ pub enum Aggregation {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ControlChoice {
-    /// The pods of the workload that the run has not resized, and the canary pods' own past.
+    /// The pods that the run has not resized, and each canary pod's baseline.
     #[default]
     Auto,
-    /// Nothing: the threshold alone. Fails unchanged workloads often; docs/analysis.md has the measured rates.
+    /// The threshold alone. Often fails unchanged workloads; see docs/analysis.md for the rates.
     None,
 }
 
-/// What happens when the analysis cannot tell.
+/// The action for an inconclusive analysis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnInconclusive {
-    /// The run stops where it is; a person decides.
+    /// Stop the run and let the user decide.
     #[default]
     Hold,
-    /// The pods go back; the revision is not denied.
+    /// Roll back without denying the revision.
     Rollback,
-    /// As if it had passed.
+    /// Treat it as a pass.
     Continue,
 }
 
-/// An evaluator by name, with a threshold of its own if one was given: `memory-headroom` or `memory-headroom:0.9`.
+/// An evaluator name with an optional threshold: `memory-headroom` or `memory-headroom:0.9`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Chosen {
     pub name: String,
@@ -98,16 +98,16 @@ impl<'de> Deserialize<'de> for Chosen {
     }
 }
 
-/// A query of the operator's own. `$namespace`, `$workload`, `$pods` (a regular expression that matches the workload's
-/// pods) and `$window` (such as `300s`) stand for the run's values.
+/// A user-defined query. `$namespace`, `$workload`, `$pods` (a regular expression for the workload's pods) and
+/// `$window` (such as `300s`) are substituted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PromqlCheck {
-    /// What it is called in the view and the record.
+    /// The name used in output and in the record.
     pub name: String,
-    /// Answers a vector with a `pod` label, a vector of one element without, or a scalar.
+    /// Must return a vector with a `pod` label, a one-element vector without it, or a scalar.
     pub query: String,
-    /// Fails above this value. Exactly at it is not above.
+    /// Fails strictly above this value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub above: Option<Decimal>,
     /// Fails below this value.
@@ -115,31 +115,31 @@ pub struct PromqlCheck {
     pub below: Option<Decimal>,
 }
 
-/// The settings of an analysis, all decided.
+/// The resolved analysis settings.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AnalysisPolicy {
-    /// Empty: there is no analysis.
+    /// Empty disables the analysis.
     pub evaluators: Vec<Chosen>,
-    /// W: what the counters are compared over.
+    /// W: the measurement window.
     #[serde(with = "duration_text")]
     pub lookback: Duration,
-    /// H: how old the counters may be when they are scraped. 30 s covers the kubelet's own housekeeping (10 s with
-    /// jitter; idle containers are read up to 28 s late).
+    /// H: the maximum age of counters at scrape time. 30 s covers the kubelet's housekeeping interval (10 s with
+    /// jitter, up to 28 s for idle containers).
     #[serde(with = "duration_text")]
     pub collection_lag: Duration,
-    /// Of `cpu-throttling`; others have their own, or one after a colon.
+    /// The threshold of `cpu-throttling`. Other evaluators have their own defaults.
     pub threshold: Decimal,
-    /// How far above the control group. `None`: 0.15 for `AnyPod`, 0.10 for the others.
+    /// Required distance above the control group. Defaults to 0.15 for `AnyPod`, otherwise 0.10.
     pub margin: Option<Decimal>,
     pub aggregation: Aggregation,
     /// For `PercentageOfPods`.
     pub percent: u8,
     pub control: ControlChoice,
-    /// In how many disjoint windows a Fail must be seen.
+    /// Number of non-overlapping windows that must fail.
     pub looks: u8,
     pub on_inconclusive: OnInconclusive,
-    /// How long an analysis that cannot tell is repeated.
+    /// How long an inconclusive analysis is retried.
     #[serde(with = "duration_text")]
     pub analysis_timeout: Duration,
     pub promql: Vec<PromqlCheck>,
@@ -167,17 +167,16 @@ impl Default for AnalysisPolicy {
 }
 
 impl AnalysisPolicy {
-    /// Nothing was set: it need not be written down.
+    /// Whether every setting has its default, so that serialization can skip it.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether anything is analysed.
     pub fn is_on(&self) -> bool {
         !self.evaluators.is_empty()
     }
 
-    /// What is wrong with these settings together, in words.
+    /// The first validation error, if any.
     pub fn complaint(&self) -> Option<String> {
         let chosen = |name: &str| self.evaluators.iter().find(|chosen| chosen.name == name);
         if self.percent == 0 || self.percent > 100 {
@@ -201,8 +200,8 @@ impl AnalysisPolicy {
         Some(format!("the query {:?} needs a threshold: write above or below", check.name))
     }
 
-    /// The margin above the control group. Measured on pods where nothing had changed, false fails at W = 60 s: any pod
-    /// of a pair 1.4 % at 0.10 and 0 at 0.15; the mean of a pair 0.3 % at 0.10.
+    /// The margin above the control group. False failure rates on unchanged pods at W = 60 s: for any pod of a pair,
+    /// 1.4 % at 0.10 and 0 at 0.15; for the mean of a pair, 0.3 % at 0.10.
     pub fn margin(&self) -> Decimal {
         self.margin.unwrap_or(match self.aggregation {
             Aggregation::AnyPod => Decimal::percent(15),
@@ -211,7 +210,7 @@ impl AnalysisPolicy {
     }
 }
 
-/// The settings somebody wrote down. What is absent is left to the next source.
+/// Analysis settings from one source. Unset fields fall through to the next source.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AnalysisPatch {
@@ -230,12 +229,12 @@ pub struct AnalysisPatch {
     #[serde(with = "duration_text::option")]
     pub analysis_timeout: Option<Duration>,
     pub promql: Option<Vec<PromqlCheck>>,
-    /// As a whole: half of one way and half of another would be a third.
+    /// Replaced as a whole, because connection settings from two sources cannot be mixed.
     pub prometheus: Option<PrometheusSource>,
 }
 
 impl AnalysisPatch {
-    /// `policy` with every setting of this patch put in.
+    /// Applies this patch to `policy`.
     pub fn over(&self, policy: AnalysisPolicy) -> AnalysisPolicy {
         AnalysisPolicy {
             evaluators: self.evaluators.clone().unwrap_or(policy.evaluators),

@@ -1,4 +1,5 @@
-//! Before anything is changed: does the server know these pods, and is the window long enough for what it scrapes?
+//! Preflight checks of the metrics server: series for these pods, clock skew, and a window long enough for the scrape
+//! interval.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,22 +14,22 @@ use super::sample::State;
 use super::series::{Answer, Series};
 use super::window::Window;
 
-/// Farther apart than this, the clocks are not merely unsynchronised.
+/// The largest clock skew that is tolerated.
 const MAX_SKEW: Duration = Duration::from_secs(30);
 
-/// What is said before a run: what was measured, and what a person should know.
+/// The measured server timing, and warnings for the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preflight {
     pub server: Server,
     pub warnings: Vec<String>,
 }
 
-/// Over which window the check asks: long enough to see several scrapes of a slow job.
+/// The window of the preflight query, long enough for several scrapes of a slow job.
 pub fn window(policy: &AnalysisPolicy) -> Duration {
     policy.lookback.max(Duration::from_mins(5))
 }
 
-/// Judges the answer to the evaluator's own question over [`window`]. `Err` is the refusal, in words.
+/// Checks the result of the evaluator's queries over [`window`]. `Err` is the message to refuse the run with.
 pub fn preflight(
     policy: &AnalysisPolicy,
     evaluator: &dyn Evaluator,
@@ -79,7 +80,7 @@ pub fn preflight(
     Ok(Preflight { server: Server { interval, skew }, warnings })
 }
 
-/// The pods that the evaluator asks something about: of a pod without a limit nobody expects a counter of periods.
+/// The pods that the evaluator applies to. For example, a pod without a CPU limit has no period counter.
 fn applicable<'a>(policy: &AnalysisPolicy, evaluator: &dyn Evaluator, expected: &'a Expected) -> BTreeSet<&'a str> {
     let (lookback, lag) = (policy.lookback, policy.collection_lag);
     let whole = Window { end: Timestamp::MAX, lookback, interval: Duration::ZERO, lag };
@@ -90,14 +91,14 @@ fn applicable<'a>(policy: &AnalysisPolicy, evaluator: &dyn Evaluator, expected: 
     asked.map(|pod| &*pod.name).collect()
 }
 
-/// The distance of the points, of the series in the middle.
+/// The median sample interval of the series.
 fn middle_spacing<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Duration> {
     let mut spacings = series.filter_map(|series| series.trace.spacing_ms()).collect::<Vec<_>>();
     spacings.sort_unstable();
     spacings.get(spacings.len() / 2).copied().map(Duration::from_millis)
 }
 
-/// W must hold four scrapes, and four readings by the kubelet.
+/// The lookback must span four scrapes and four kubelet refreshes.
 pub fn refuse_short_windows(policy: &AnalysisPolicy, interval: Duration) -> Result<(), String> {
     let (scrapes, readings) = (interval.saturating_mul(4), policy.collection_lag.saturating_mul(4));
     let least = scrapes.max(readings);

@@ -1,4 +1,4 @@
-//! What is known of one pod in one window: a value, or one named reason why there is none.
+//! A pod's sample in one window: a value, or the reason why there is none.
 
 use std::fmt;
 
@@ -8,80 +8,80 @@ use super::decimal::Decimal;
 use super::expected::Group;
 use crate::core::pod::PodUid;
 
-/// The state of the sample of one container, or of one pod: that of the container that decides.
+/// The state of a container's sample. A pod has the state of its deciding container.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all_fields = "camelCase")]
 pub enum State {
     Measured(Measured),
-    /// It had next to nothing to do, and nothing was held back: as good as zero, but no proof of anything.
+    /// Almost no load and no throttling. Counts as zero, but is no evidence for a pass.
     Idle,
-    /// The server has no series of this container.
+    /// The server has no series for this container.
     NoSeries,
-    /// The denominator is there and the numerator is not: ingestion drops one of the two metrics.
+    /// Only the denominator exists: ingestion drops one of the two metrics.
     NoNumerator,
-    /// The newest sample is too old, or the counters stand still although the container works.
+    /// The newest sample is too old, or the counters do not advance although the container is busy.
     Stale {
         seconds: u64,
     },
-    /// Too few points in the window, or they cover too little of it.
+    /// The window has too few points, or they span too little of it.
     TooFewSamples {
         samples: u32,
     },
-    /// It worked too little to tell, and something was held back.
+    /// Some throttling, but too few active periods for a meaningful ratio.
     TooFewPeriods {
         periods: u64,
     },
-    /// The container was started inside the window, or shortly before.
+    /// The container started during or shortly before the window.
     Restarted,
-    /// The question makes no sense here, such as throttling without a CPU limit.
+    /// The evaluator does not apply, such as throttling without a CPU limit.
     NotApplicable,
-    /// The pod is no more.
+    /// The pod no longer exists.
     Gone,
-    /// There are several where one was expected, such as the same namespace and pod in several clusters.
+    /// Several series where one was expected, such as the same pod name in several clusters.
     Ambiguous {
         series: u32,
     },
 }
 
-/// A value with what it was computed from.
+/// A value and its inputs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Measured {
     pub value: Decimal,
-    /// Throttled periods of all periods, bytes in use of the limit, and so on. Both 0 where the value came as it is.
+    /// Numerator and denominator, such as throttled and total periods. Both are 0 if the value is not a ratio.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub part: u64,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub whole: u64,
-    /// CPU in use, millicores, where the answer says so.
+    /// CPU usage in millicores, if queried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<u64>,
-    /// The CPU limit in the window, millicores, where there is one.
+    /// The CPU limit in millicores, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
     pub samples: u32,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 const fn is_zero(n: &u64) -> bool {
     *n == 0
 }
 
 impl Measured {
-    /// A value that came as it is.
+    /// A value that is not a ratio.
     pub fn plain(value: Decimal, samples: u32) -> Self {
         Self { value, samples, ..Self::default() }
     }
 }
 
-/// How a state counts.
+/// How a state counts towards the verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
     Measured,
     Idle,
-    /// It should have a value and has none.
+    /// An expected value is missing.
     Unknown,
-    /// Nothing is expected of it.
+    /// No value is expected.
     Left,
 }
 
@@ -160,17 +160,17 @@ pub struct PodSample {
     pub uid: PodUid,
     pub name: Box<str>,
     pub group: Group,
-    /// The container that decides; empty where no container does.
+    /// The deciding container; empty if there is none.
     pub container: Box<str>,
     #[serde(flatten)]
     pub state: State,
-    /// A container of an unknown pod that was measured: the pod's value is this at least.
+    /// A lower bound for an unknown pod: the highest value among its measured containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<Decimal>,
 }
 
 impl PodSample {
-    /// The pod's sample from those of its containers: the greatest value, unless one of them is unknown.
+    /// Combines container samples: the highest value, or unknown if any container is unknown.
     pub fn of_containers(
         uid: PodUid,
         name: Box<str>,

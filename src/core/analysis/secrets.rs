@@ -1,12 +1,12 @@
-//! Passwords and tokens that somebody wrote into the settings themselves. They are used for one run: what is kept and shown
-//! has [`REDACTED`] in their place, and says so to whoever goes on with the run.
+//! Redaction of inline passwords and tokens in the Prometheus settings. They are used by the current process only.
+//! Stored and printed settings have [`REDACTED`] instead, which also tells `resume` what is missing.
 
 use super::source::PrometheusSource;
 
-/// Stands where a secret stood, as in `kubectl config view`.
+/// The placeholder for a secret, as in `kubectl config view`.
 pub const REDACTED: &str = "REDACTED";
 
-/// Headers and query parameters whose values are known to be no secret, without their punctuation. Of any other nobody knows.
+/// Headers and query parameters known not to be secret, lowercased and without punctuation. All others are redacted.
 const PLAIN: &[&str] = &[
     "accept",
     "cluster",
@@ -34,11 +34,11 @@ const PLAIN: &[&str] = &[
     "xtenantid",
 ];
 
-/// The parts of an address. What cannot be told from a password counts as one.
+/// The parts of a URL. Anything that could be a password is treated as one.
 struct Address<'a> {
     scheme: &'a str,
     user: Option<&'a str>,
-    /// Host, port and path; `None` where these cannot be read.
+    /// Host, port and path; `None` if they cannot be parsed.
     place: Option<&'a str>,
     query: Option<&'a str>,
 }
@@ -48,7 +48,7 @@ impl<'a> Address<'a> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
         let (rest, _) = rest.split_once('#').unwrap_or((rest, ""));
         let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
-        // A password may have a slash in it.
+        // A password may contain a slash.
         let (user, place) = rest.rsplit_once('@').map_or((None, rest), |(user, place)| (Some(user), place));
         let authority = place.split('/').next().unwrap_or_default();
         let port = authority.rsplit(']').next().and_then(|tail| tail.split_once(':')).map_or("", |(_, port)| port);
@@ -62,12 +62,12 @@ impl<'a> Address<'a> {
     }
 }
 
-/// An address as it is shown: scheme, host and path.
+/// A URL for display: scheme, host and path only.
 pub fn shown(url: &str) -> String {
     Address::of(url).place()
 }
 
-/// The same address with [`REDACTED`] for user, password, and what may be a token in its query.
+/// The URL with [`REDACTED`] for its user info and for query values that may be tokens.
 fn redacted(url: &str) -> String {
     let address = Address::of(url);
     if address.place.is_none() {
@@ -94,7 +94,7 @@ fn is_plain(name: &str) -> bool {
 }
 
 impl PrometheusSource {
-    /// As it is kept and shown. Files are named, not read.
+    /// The settings as stored and printed. File paths are kept; their contents are not read.
     pub fn redacted(&self) -> Self {
         let headers = self.headers.iter().map(|(name, value)| {
             let value = if is_plain(name) || value.is_empty() { value.as_str() } else { REDACTED };
@@ -103,14 +103,14 @@ impl PrometheusSource {
         Self { url: self.url.as_deref().map(redacted), headers: headers.collect(), ..self.clone() }
     }
 
-    /// Every secret text in these settings: nothing that is told may hold it.
+    /// Every inline secret in these settings, for scrubbing output.
     pub fn secrets(&self) -> Vec<String> {
         let kept = self.redacted();
         let mut all = Vec::new();
         for (name, value) in &self.headers {
             if kept.headers.get(name) != Some(value) {
                 all.extend([value.clone()]);
-                // `Bearer TOKEN`: a server repeats the token alone.
+                // A server may echo the token of `Bearer TOKEN` on its own.
                 all.extend(value.split_once(' ').map(|(_, token)| token.to_owned()));
             }
         }
@@ -124,7 +124,7 @@ impl PrometheusSource {
         all
     }
 
-    /// What to say of secrets among these settings, with the flags that read them from files.
+    /// The warning for inline secrets, naming the flags that read them from files.
     pub fn warning(&self) -> Option<String> {
         let flags = self.redacted().flags("--prometheus-header-file NAME=FILE where the server takes it as a header");
         let is_typed = *self != self.redacted();
@@ -136,12 +136,12 @@ impl PrometheusSource {
         })
     }
 
-    /// The flags that bring back what was not kept; empty where nothing is missing.
+    /// The flags that must supply the redacted secrets; empty if none is missing.
     pub fn missing(&self) -> Vec<String> {
         self.flags("--prometheus-url with its whole query")
     }
 
-    /// `for_query`: what is said of a secret in the query of the address, which no flag reads from a file.
+    /// `for_query` is the hint for a secret in the URL's query, which no flag reads from a file.
     fn flags(&self, for_query: &str) -> Vec<String> {
         let mut flags = Vec::new();
         let address = Address::of(self.url.as_deref().unwrap_or_default());
@@ -156,8 +156,8 @@ impl PrometheusSource {
         flags
     }
 
-    /// The way for a run that goes on, from the settings it was started with and those that were given now: the same server
-    /// gets what is added, another one is taken as it was given. What its series are called stays.
+    /// Merges the stored settings with those `given` on resume. For the same server, the given ones are overlaid; a
+    /// different server replaces them. Labels and label names are always kept.
     #[must_use]
     pub fn resumed(&self, given: &Self) -> Self {
         if given.is_named() && given.to_string() != self.to_string() {
@@ -170,7 +170,7 @@ impl PrometheusSource {
             || given.bearer_token_file.is_some()
             || given.headers.keys().chain(given.header_files.keys()).any(has_login);
         if given.url.is_none() && other_login {
-            // What was not kept of the query is still missing.
+            // Redacted query values remain missing.
             url = url.map(|url| url.replacen(&format!("{REDACTED}@"), "", 1));
         }
         let given_now = |name: &str| {
@@ -184,7 +184,7 @@ impl PrometheusSource {
         header_files.retain(|name, _| !given_now(name));
         header_files.extend(given.header_files.clone());
         let or = |given: &Option<String>, kept: &Option<String>| given.clone().or_else(|| kept.clone());
-        // One log-in takes the place of another.
+        // New credentials replace the stored ones.
         let login = if other_login { given } else { self };
         Self {
             url,
@@ -266,10 +266,10 @@ mod tests {
         let now = kept.resumed(&given);
         assert_eq!(now.url.as_deref(), Some("https://p.example/x?dedup=true"));
         assert!(now.missing().is_empty() && now.headers.is_empty() && now.ca_file.is_some(), "{:?}", now.missing());
-        // The same address once more, with its password.
+        // The same URL again, with its password.
         let again = kept.resumed(&source("https://ana:s3cret@p.example/x"));
         assert_eq!(again.missing(), ["--prometheus-header-file X-Api-Key=FILE"]);
-        // Another server has nothing of the first.
+        // A different server inherits nothing.
         assert_eq!(kept.resumed(&source("https://other.example")), source("https://other.example"));
     }
 }

@@ -1,17 +1,16 @@
-//! The part of a query that says which pods: a selector of constant size for a workload of any size.
+//! The series selector of a query. Its size does not depend on the number of pods.
 
 use std::time::Duration;
 
 use super::source::PrometheusSource;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// Which series a query asks for.
+/// The series that a query selects.
 #[derive(Clone, Copy, Debug)]
 pub struct Selector<'a> {
     pub whose: Whose<'a>,
-    /// For further matchers, such as `cluster="prod-1"`, and the names of labels.
+    /// Supplies extra matchers, such as `cluster="prod-1"`, and label names.
     pub source: &'a PrometheusSource,
-    /// W.
     pub lookback: Duration,
 }
 
@@ -22,12 +21,12 @@ pub enum Whose<'a> {
     Namespace(&'a str),
 }
 
-/// Pod names are cut to 63 characters, of which 5 are random: a longer name does not stand in them whole.
+/// Pod names are truncated to 63 characters, 5 of them random, so a longer workload name may not appear in full.
 const LONGEST_WHOLE: usize = 45;
 
 impl Selector<'_> {
-    /// A regular expression that matches every pod of the workload, and as few others as names can tell. What else it
-    /// matches is left out when the answer is read.
+    /// A regular expression that matches all of the workload's pods and as few others as possible. Extra matches are
+    /// dropped when the result is read.
     pub fn pods(&self) -> String {
         let Whose::Workload(workload) = self.whose else { return ".+".to_owned() };
         let name = &workload.name;
@@ -44,7 +43,7 @@ impl Selector<'_> {
         format!("{}{suffix}", plain(name))
     }
 
-    /// The workload's; empty without one.
+    /// The workload name; empty for a namespace.
     pub const fn name(&self) -> &str {
         match self.whose {
             Whose::Workload(workload) => workload.name.as_str(),
@@ -59,7 +58,7 @@ impl Selector<'_> {
         }
     }
 
-    /// The matchers, without braces. `container!=""` leaves out the pod's own cgroup, whose counters are the sum.
+    /// The matchers, without braces. `container!=""` excludes the pod-level cgroup, which sums its containers.
     pub fn matchers(&self) -> String {
         let names = &self.source.label_names;
         let (namespace, pods) = (quoted(self.namespace()), quoted(&self.pods()));
@@ -70,21 +69,20 @@ impl Selector<'_> {
         out
     }
 
-    /// W as a duration of `PromQL`.
+    /// The lookback as a `PromQL` duration.
     pub fn window(&self) -> String {
         let ms = self.lookback.as_millis();
         if ms.is_multiple_of(1000) { format!("{}s", ms / 1000) } else { format!("{ms}ms") }
     }
 
-    /// The raw points of each of these metrics over the window: `a{…}[300s]`. One query for each, because some servers take
-    /// a metric by its exact name only.
+    /// One range query per metric: `a{…}[300s]`. Some servers only accept exact metric names.
     pub fn range(&self, metrics: &[&str]) -> Vec<String> {
         let (matchers, window) = (self.matchers(), self.window());
         metrics.iter().map(|metric| format!("{metric}{{{matchers}}}[{window}]")).collect()
     }
 }
 
-/// A name as a regular expression: the only special character of a Kubernetes name is the dot.
+/// Escapes a Kubernetes name for a regular expression. Only the dot is special.
 fn plain(name: &str) -> String {
     name.replace('.', "[.]")
 }

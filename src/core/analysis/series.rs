@@ -1,5 +1,5 @@
-//! What a metrics server answered: series of points, each folded to a few numbers as its points come in, so that five
-//! thousand pods with a sample every second take no more room than with one every minute.
+//! Query results. Each series is reduced to a few numbers as its points arrive, so memory use does not depend on the
+//! scrape interval.
 
 use jiff::Timestamp;
 
@@ -12,20 +12,20 @@ pub struct Point {
     pub value: f64,
 }
 
-/// The points of one series inside the window, folded. Reads as a counter and as a gauge.
+/// A summary of one series over the window, usable as a counter or a gauge.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Trace {
     pub first: Point,
     pub last: Point,
     /// Points in the window.
     pub samples: u32,
-    /// Distinct consecutive values: how often the thing that counts was really read.
+    /// Distinct consecutive values: how often the source was actually refreshed.
     pub refreshes: u32,
-    /// How often the value fell: a counter that began again.
+    /// Counter resets: how often the value decreased.
     pub resets: u32,
-    /// What a counter grew by, resets taken into account. Between first and last sample, not extrapolated.
+    /// The counter's increase from first to last sample, corrected for resets and not extrapolated.
     pub increase: f64,
-    /// The greatest value, and when it was seen first.
+    /// The maximum value, and when it first occurred.
     pub greatest: f64,
     pub greatest_at: Timestamp,
 }
@@ -44,7 +44,7 @@ impl Trace {
         }
     }
 
-    /// The fold of these points; `None` of no points. Points that are no number are left out.
+    /// Summarizes the finite points; `None` if there are none.
     pub fn of(points: impl IntoIterator<Item = Point>) -> Option<Self> {
         let mut trace = None;
         for point in points {
@@ -53,7 +53,7 @@ impl Trace {
         trace
     }
 
-    /// Takes the next point in. A value that is no number says nothing; a time that goes back is out of order.
+    /// Adds the next point. Non-finite and out-of-order points are ignored.
     pub fn push(trace: &mut Option<Self>, point: Point) {
         if !point.value.is_finite() {
             return;
@@ -89,45 +89,45 @@ impl Trace {
         u64::try_from(self.last.at.as_millisecond() - self.first.at.as_millisecond()).unwrap_or(0)
     }
 
-    /// The mean distance of the points in milliseconds; `None` for a single point.
+    /// The mean sample interval in milliseconds; `None` for a single point.
     pub fn spacing_ms(&self) -> Option<u64> {
         self.span_ms().checked_div(u64::from(self.samples - 1))
     }
 
-    /// The increase of a counter that counts things.
+    /// The increase as an integer.
     pub fn count(&self) -> u64 {
         whole(self.increase)
     }
 
-    /// The increase in thousandths: of seconds of CPU this makes milliseconds.
+    /// The increase in thousandths, such as CPU milliseconds.
     pub fn thousandths(&self) -> u64 {
         whole(self.increase * 1e3)
     }
 }
 
-/// The nearest whole number; zero for what is negative, the largest for what is too large.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "`as` saturates, which is what is wanted")]
+/// Rounds to the nearest `u64`, saturating at both ends.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "`as` saturates, as intended")]
 pub fn whole(value: f64) -> u64 {
     value.round() as u64
 }
 
-/// The labels that are looked at, and a fingerprint of the rest.
+/// The labels that the analysis uses, and a fingerprint of the rest.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Labels {
     /// `__name__`.
     pub metric: Box<str>,
     pub pod: Box<str>,
     pub container: Box<str>,
-    /// The cgroup path: another one after a restart. Empty where ingestion drops it.
+    /// The cgroup path, which changes on restart. Empty if ingestion drops it.
     pub id: Box<str>,
-    /// `cluster`: of a store that holds more than one.
+    /// Set by stores that hold several clusters.
     pub cluster: Box<str>,
-    /// Of all other labels: tells the copies apart that two servers or two scrape jobs make of one container.
+    /// Fingerprint of the other labels. Distinguishes duplicates from replicated servers or scrape jobs.
     pub source: u64,
 }
 
 impl Labels {
-    /// Takes one label in. `names`: what relabelling has made of the names.
+    /// Sets one label. `names` maps relabeled names.
     pub fn set(&mut self, names: &LabelNames, name: &str, value: &str) {
         match name {
             "__name__" => self.metric = value.into(),
@@ -140,7 +140,7 @@ impl Labels {
     }
 }
 
-/// FNV-1a over name and value. Only equality of sums is asked, so that the order of labels does not matter.
+/// FNV-1a over name and value. Fingerprints are summed, so label order does not matter.
 fn fingerprint(name: &str, value: &str) -> u64 {
     let bytes = name.bytes().chain(std::iter::once(0)).chain(value.bytes());
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3))
@@ -152,23 +152,23 @@ pub struct Series {
     pub trace: Trace,
 }
 
-/// More points of a series are not kept: nobody draws them.
+/// Maximum raw points kept for a chart.
 pub const MOST_POINTS: usize = 128;
 
-/// An answer that came: every series, and what the server said beside it.
+/// A successful query result with the server's warnings.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Answer {
     pub series: Vec<Series>,
-    /// The first points of the first series, as they came: a question that is answered with one line can be drawn.
+    /// The leading raw points of the first series, for charting single-series results.
     pub line: Vec<Point>,
-    /// The result may be partial: nothing passes on it.
+    /// Warnings mean that the result may be partial, which prevents a pass.
     pub warnings: Vec<String>,
-    /// Remarks that change nothing.
+    /// Informational messages that do not affect the verdict.
     pub infos: Vec<String>,
 }
 
 impl Answer {
-    /// Takes the answer to another query of the same question in. What both were told is kept once.
+    /// Merges the result of another query, deduplicating warnings and infos.
     #[must_use]
     pub fn with(mut self, other: Self) -> Self {
         self.series.extend(other.series);

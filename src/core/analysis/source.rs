@@ -1,5 +1,5 @@
-//! Where the metrics are: which way to which server, and what its series are called. Written down without a secret
-//! (`secrets.rs`): files are named, not read.
+//! Connection settings and label names of the metrics server. Credentials are stored as file paths; `secrets.rs`
+//! redacts inline ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 
 use super::secrets::shown;
 
-/// How to reach a Prometheus (or what speaks its API: Thanos, Mimir, `VictoriaMetrics`).
+/// How to reach Prometheus or a compatible server (Thanos, Mimir, `VictoriaMetrics`).
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct PrometheusSource {
-    /// `https://prometheus.example.com/prefix`: straight from this machine.
+    /// A URL reached directly from this machine: `https://prometheus.example.com/prefix`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// A Service in the cluster, when there is no URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceRef>,
     pub via: Via,
-    /// Put before `/api/v1/query` for a Service; a URL has its own path.
+    /// Prefix of `/api/v1/query` for a Service. A URL carries its own path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_prefix: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,10 +40,10 @@ pub struct PrometheusSource {
     /// Such as `X-Scope-OrgID: team-a`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
-    /// Headers whose values are in files.
+    /// Headers whose values are read from files.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub header_files: BTreeMap<String, String>,
-    /// Put into every selector, such as `cluster="prod-1"`.
+    /// Matchers added to every selector, such as `cluster="prod-1"`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "LabelNames::is_default")]
@@ -51,7 +51,7 @@ pub struct PrometheusSource {
 }
 
 impl PrometheusSource {
-    /// Whether another machine could not go the same way: it needs files of this one, or a secret that is not passed on.
+    /// Whether the settings depend on local files or inline secrets, and so cannot be used from another machine.
     pub fn is_bound_here(&self) -> bool {
         let files = [
             &self.bearer_token_file,
@@ -64,7 +64,7 @@ impl PrometheusSource {
     }
 }
 
-/// What the labels are called that say whose a series is, where relabelling has changed them.
+/// The names of the labels that identify a container, which relabeling may have changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LabelNames {
@@ -84,7 +84,7 @@ impl LabelNames {
         *self == Self::default()
     }
 
-    /// The first name that no label of Prometheus can have.
+    /// The error for the first invalid label name, if any.
     pub fn complaint(&self) -> Option<String> {
         let is_label = |name: &str| {
             let mut bytes = name.bytes();
@@ -116,11 +116,11 @@ impl FromStr for LabelNames {
     }
 }
 
-/// The way to a Service.
+/// How a Service is reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Via {
-    /// The API server's service proxy. It removes `Authorization`, so a server that wants a token cannot be reached so.
+    /// The API server's service proxy. It strips `Authorization`, so it cannot reach a server that requires a token.
     #[default]
     Proxy,
     PortForward,
@@ -144,7 +144,7 @@ impl FromStr for ServiceRef {
     type Err = ServiceRefError;
 
     fn from_str(text: &str) -> Result<Self, ServiceRefError> {
-        // Without the text: it may be an address with a password.
+        // Do not echo the input: it may be a URL with a password.
         let bad = || ServiceRefError;
         let (https, rest) = text.strip_prefix("https:").map_or((false, text), |rest| (true, rest));
         let (namespace, rest) = rest.split_once('/').ok_or_else(bad)?;
@@ -178,14 +178,14 @@ impl<'de> Deserialize<'de> for ServiceRef {
 }
 
 impl PrometheusSource {
-    /// Whether anything says where the server is.
+    /// Whether a URL or Service is set.
     pub const fn is_named(&self) -> bool {
         self.url.is_some() || self.service.is_some()
     }
 }
 
 impl fmt::Display for PrometheusSource {
-    /// Where, in words, without user, password or query of a URL.
+    /// The server's location, without the URL's user, password or query.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.url, &self.service, self.via) {
             (Some(url), _, _) => f.write_str(&shown(url)),
@@ -196,7 +196,7 @@ impl fmt::Display for PrometheusSource {
     }
 }
 
-/// As it is shown: it may hold secrets.
+/// Uses `Display`, because the fields may hold secrets.
 impl fmt::Debug for PrometheusSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PrometheusSource({self})")

@@ -1,4 +1,4 @@
-//! One verdict of one look: Pass and Fail only if no value of the pods that are not known could change it.
+//! The verdict of one measurement. It is Pass or Fail only if no value of the unknown pods could change it.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use super::evaluator::Rules;
 use super::policy::Aggregation;
 use super::sample::Standing;
 
-/// What one look found. That nothing could be asked is no verdict: it is an error beside it.
+/// The result of a measurement. A failed query is an error, not a verdict.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "verdict", rename_all_fields = "camelCase")]
 pub enum Verdict {
@@ -19,29 +19,29 @@ pub enum Verdict {
     Inconclusive {
         why: Why,
     },
-    /// The question makes no sense for any of these pods.
+    /// The evaluator applies to none of the pods.
     Skipped,
 }
 
-/// Why it cannot be told.
+/// Why a measurement is inconclusive.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "why", rename_all_fields = "camelCase")]
 pub enum Why {
     /// Every canary pod is gone.
     NothingLeft,
-    /// The values of pods that are not known would decide.
+    /// The result depends on pods without data.
     Unknown { unknown: usize, expected: usize },
-    /// Less than 80 % of the canary pods are known.
+    /// Fewer than 80 % of the canary pods have data.
     TooFewKnown { known: usize, expected: usize },
-    /// Too few of the pods had work to do.
+    /// Too few pods were under load.
     NoLoad { idle: usize, expected: usize },
-    /// Above the threshold, and there is no control group to hold it against.
+    /// Above the threshold, with no control group to compare with.
     NoControl { pods: usize },
-    /// Canary and control were both given much less CPU than before.
+    /// Both groups used much less CPU than their baseline.
     NodeContended,
-    /// Canary and control rose alike.
+    /// Both groups rose together.
     EverybodyMoved,
-    /// The server says that its answer may be partial.
+    /// The server warned that its result may be partial.
     PartialAnswer,
 }
 
@@ -76,7 +76,7 @@ impl fmt::Display for Why {
     }
 }
 
-/// How many values make a verdict.
+/// How pod results are aggregated into a verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rule {
     pub aggregation: Aggregation,
@@ -84,12 +84,12 @@ pub struct Rule {
     pub percent: u8,
 }
 
-/// The verdict of one look. `partial`: the server warned about its answer.
+/// The verdict of one measurement. `partial` is set if the server returned warnings.
 pub fn verdict(rule: Rule, rules: &Rules, evidence: Evidence<'_>, partial: bool) -> Verdict {
     judge(rule, &Comparison::new(rules, evidence), evidence, partial)
 }
 
-/// The verdict of a comparison that was made.
+/// The verdict for an existing comparison.
 pub fn judge(rule: Rule, comparison: &Comparison<'_>, evidence: Evidence<'_>, partial: bool) -> Verdict {
     let judged = &comparison.judged;
     let expected = judged.len();
@@ -113,7 +113,7 @@ pub fn judge(rule: Rule, comparison: &Comparison<'_>, evidence: Evidence<'_>, pa
     }
 }
 
-/// Counts in integers: 1 of 3 pods is more than 33 %.
+/// Uses integer arithmetic, so that 1 of 3 pods is more than 33 %.
 fn of_counts(judged: &[Judged<'_>], percent: usize) -> Fails {
     let allowed = judged.len() * percent;
     let surely = judged.iter().filter(|pod| pod.fails == Fails::Yes).count();
@@ -127,8 +127,8 @@ fn of_counts(judged: &[Judged<'_>], percent: usize) -> Fails {
     }
 }
 
-/// The mean of the pods that worked, unknown ones at their least and at their greatest. Idle pods have no part in it:
-/// they would hide a throttled one. An unknown pod may turn out idle; without it the mean is between the two.
+/// Judges the mean with unknown pods at their lower and upper bounds. Idle pods are excluded, because they would mask a
+/// throttled one. If an unknown pod is idle, the mean still lies within those bounds.
 fn of_average(comparison: &Comparison<'_>) -> Fails {
     let judged = &comparison.judged;
     let measured = judged.iter().filter_map(|pod| Some(pod.sample.state.measured()?.value)).collect::<Vec<_>>();
@@ -160,7 +160,7 @@ fn of_average(comparison: &Comparison<'_>) -> Fails {
     }
 }
 
-/// A saturated group as a whole. The use of an unknown pod has no bound.
+/// Judges a saturated group by its total CPU usage. An unknown pod's usage is unbounded.
 fn of_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
     let measured = || comparison.judged.iter().filter_map(|pod| pod.sample.state.measured());
     let limit = measured().map(|now| now.limit).sum::<Option<u64>>();
@@ -177,7 +177,7 @@ fn undecided(rule: Rule, comparison: &Comparison<'_>) -> Why {
     let expected = comparison.judged.len();
     let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.standing() == standing).count();
     let unknown = of(Standing::Unknown);
-    // Above its line for certain, and nothing to hold it against.
+    // Definitely above the cutoff, but with no control group.
     let unheld = |pod: &&Judged<'_>| {
         pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.line))
     };
@@ -189,7 +189,7 @@ fn undecided(rule: Rule, comparison: &Comparison<'_>) -> Why {
     }
 }
 
-/// What stands against a pass that the values alone would give.
+/// The reason to withhold a pass that the values alone would give, if any.
 fn doubt(rule: Rule, comparison: &Comparison<'_>, partial: bool) -> Option<Why> {
     let expected = comparison.judged.len();
     let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.standing() == standing).count();

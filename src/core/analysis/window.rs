@@ -1,5 +1,5 @@
-//! From the series that came to the state of each container that was expected: the rules with numbers, which hold for
-//! every evaluator that reads raw series. They were found on a real kubelet and a real Prometheus (docs/analysis.md).
+//! Data quality rules that turn raw series into a state for each expected container. They apply to every evaluator that
+//! reads raw series, and were calibrated on a real kubelet and Prometheus (docs/analysis.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,14 +10,14 @@ use super::expected::{ExpectedContainer, ExpectedPod};
 use super::sample::State;
 use super::series::{Answer, Labels, Series, Trace};
 
-/// Fewer points than this say nothing about a window.
+/// Minimum number of points in a window.
 const MIN_SAMPLES: u32 = 3;
 
-/// A counter that was really read fewer times than this in the window was frozen for most of it.
+/// A counter with fewer refreshes was frozen for most of the window.
 pub const MIN_REFRESHES: u32 = 3;
 
-/// What one look reads: the counters over `(end - lookback, end]`, which were scraped every `interval` and are up to
-/// `lag` older than their scrape.
+/// The range of one measurement, `(end - lookback, end]`. Counters are scraped every `interval` and are up to `lag` old
+/// when scraped. The letters are those of docs/analysis.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Window {
     /// E, in the server's time.
@@ -35,19 +35,19 @@ impl Window {
         u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// A newest sample that is older than this is stale: two scrapes may fail, and the counters lag.
+    /// The age at which the newest sample is stale: two failed scrapes plus the collection lag.
     pub fn stale_after_ms(&self) -> u64 {
         Self::ms(self.interval).saturating_mul(2).saturating_add(Self::ms(self.lag))
     }
 
-    /// How much of the window the points must cover: all but two scrapes, or two readings by the kubelet where the
-    /// points carry its times (which come every 10 to 20 s for a lag of 30 s: two thirds of it).
+    /// The minimum span of the points: the window minus two scrapes, or minus two kubelet refreshes if the points carry
+    /// the kubelet's timestamps. A refresh takes up to two thirds of the lag (20 s of 30 s).
     pub fn least_span_ms(&self) -> u64 {
         let reading = Self::ms(self.lag).saturating_mul(2) / 3;
         Self::ms(self.lookback).saturating_sub(Self::ms(self.interval).max(reading).saturating_mul(2))
     }
 
-    /// A container that was started after this moment has points of two lives in the window, or may have.
+    /// A container that started after this time may have points of two instances in the window.
     pub fn untouched_since(&self) -> Timestamp {
         let back = self.lookback.saturating_add(self.lag);
         jiff::SignedDuration::try_from(back)
@@ -57,13 +57,13 @@ impl Window {
     }
 }
 
-/// The series of an answer, to be found by pod and container.
+/// The series of a query result, indexed by pod and container.
 pub struct Indexed<'a> {
     by_container: BTreeMap<(&'a str, &'a str), Vec<&'a Series>>,
     by_pod: BTreeMap<&'a str, Vec<f64>>,
 }
 
-/// The series of one metric of one container, copies removed.
+/// The deduplicated series of one metric for one container.
 #[derive(Clone, Copy, Debug)]
 pub struct Reading<'a> {
     pub trace: &'a Trace,
@@ -87,25 +87,24 @@ impl<'a> Indexed<'a> {
         Self { by_container, by_pod }
     }
 
-    /// The last values under this pod's name; those of the workload as a whole where none names a pod.
+    /// The last values for this pod, or the workload-wide values if it has none.
     pub fn values(&self, pod: &str) -> &[f64] {
         self.by_pod.get(pod).or_else(|| self.by_pod.get("")).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// The series under this pod's name that do not say that they are another pod's.
+    /// The series for this pod and container, excluding those whose cgroup path has another pod's UID.
     pub fn of(&self, pod: &ExpectedPod, container: &str) -> Readings<'a> {
         let found = self.by_container.get(&(&*pod.name, container)).map(Vec::as_slice).unwrap_or_default();
         Readings { series: found.iter().copied().filter(|series| may_be_of(&series.labels.id, &pod.uid.0)).collect() }
     }
 }
 
-/// Whether a cgroup path may be this pod's: it names a pod UID (with dashes, or underscores under systemd) that is ours,
-/// or it names none.
+/// Whether a cgroup path has this pod's UID (with dashes, or underscores under systemd) or no UID at all.
 fn may_be_of(id: &str, uid: &str) -> bool {
     uid_in(id).is_none_or(|found| found == uid)
 }
 
-/// The first text of the form of a pod UID after `pod` in a cgroup path, with dashes.
+/// The first pod UID after `pod` in a cgroup path, normalized to dashes.
 fn uid_in(id: &str) -> Option<String> {
     id.match_indices("pod").find_map(|(at, word)| {
         let uid = id.get(at + word.len()..at + word.len() + 36)?;
@@ -118,7 +117,8 @@ fn uid_in(id: &str) -> Option<String> {
 }
 
 impl<'a> Readings<'a> {
-    /// The copy of a metric that counted most: the one with the fewest gaps. `like` prefers the same scraper's.
+    /// Of duplicate series, the one from the same scraper as `like`, or else the one with the largest increase (the
+    /// fewest gaps).
     pub fn metric(&self, name: &str, like: Option<&Reading<'a>>) -> Option<Reading<'a>> {
         let mut found: Option<Reading<'a>> = None;
         for series in self.series.iter().filter(|series| &*series.labels.metric == name) {
@@ -133,7 +133,7 @@ impl<'a> Readings<'a> {
         found
     }
 
-    /// What makes every reading of this container worthless: several clusters, several lives.
+    /// The state that invalidates all of this container's series: several clusters, or several container instances.
     fn flaw(&self, metric: &str) -> Option<State> {
         let of_metric = || self.series.iter().filter(|series| &*series.labels.metric == metric);
         let clusters = of_metric().map(|series| &*series.labels.cluster).collect::<BTreeSet<_>>();
@@ -144,7 +144,7 @@ impl<'a> Readings<'a> {
         (lives.len() > 1).then_some(State::Restarted)
     }
 
-    /// The reading of the metric that everything else is measured against, or why there is none.
+    /// The series of the evaluator's primary metric, or the reason why it is unusable.
     pub fn base(
         &self,
         metric: &str,
@@ -152,7 +152,7 @@ impl<'a> Readings<'a> {
         window: &Window,
         counter: bool,
     ) -> Result<Reading<'a>, State> {
-        // Pod status knows of short lives that no scrape saw; a container that does not run measures nothing.
+        // Pod status also reveals restarts that no scrape caught.
         if !container.running || container.started.is_some_and(|started| started > window.untouched_since()) {
             return Err(State::Restarted);
         }
@@ -189,7 +189,7 @@ mod tests {
             lag: Duration::from_secs(30),
         };
         assert_eq!(window.stale_after_ms(), 60_000);
-        // Two readings of 20 s are more than two scrapes of 15 s.
+        // Two refreshes of 20 s outweigh two scrapes of 15 s.
         assert_eq!(window.least_span_ms(), 260_000);
         assert_eq!(window.untouched_since(), Timestamp::from_second(670).unwrap());
     }
@@ -201,7 +201,7 @@ mod tests {
         assert!(may_be_of(&format!("/kubepods/burstable/pod{uid}/aa"), uid));
         assert!(may_be_of(systemd, uid));
         assert!(!may_be_of(systemd, "0b1d2c3e-1111-2222-3333-444455556667"));
-        // Nothing is said: the name has to do.
+        // Without a UID, the pod name has to suffice.
         assert!(may_be_of("", uid));
         assert!(may_be_of("/docker/aa", uid));
     }

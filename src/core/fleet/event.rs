@@ -1,4 +1,4 @@
-//! What happened in a fleet, for people and programs. An event of a run is carried as it is, with the workload that it is about.
+//! Fleet events and results. Events of a single run are wrapped with the index of their workload.
 
 use jiff::Timestamp;
 use serde::Serialize;
@@ -16,21 +16,21 @@ use crate::core::rollout::event::{Event as RunEvent, PodState};
 use crate::core::rollout::outcome::{Conclusion, Ending, RunResult, Stop};
 use crate::core::workload::WorkloadRef;
 
-/// A workload of the fleet, as it was planned.
+/// A planned workload of the fleet.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
     pub workload: WorkloadRef,
     pub context: Option<String>,
-    /// Pods that are to change.
+    /// Number of pods to resize.
     pub pods: usize,
     /// `app: requests.cpu 100m→250m`.
     pub changes: Vec<String>,
     pub asks: Asks,
-    /// What its containers used before, where that was asked for.
+    /// Usage history of its containers, if requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Found>,
-    /// Why it would not go well, as far as that can be seen.
+    /// A predicted problem with the rollout.
     #[serde(skip)]
     pub warning: Option<String>,
     /// Untested startup, or the downtime of `--verify-startup=replace`.
@@ -45,7 +45,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Before anything is known of it.
+    /// A member that has not been planned yet.
     pub const fn new(workload: WorkloadRef, context: Option<String>) -> Self {
         let asks = Asks { millicores: 0, bytes: 0 };
         Self {
@@ -93,7 +93,7 @@ impl Member {
         self.history.iter().map(Found::risk).max().unwrap_or(Risk::None)
     }
 
-    /// What speaks against the change.
+    /// The main warning about the change, if any.
     pub fn doubt(&self) -> Option<String> {
         self.warning.clone().or_else(|| self.of_past())
     }
@@ -105,7 +105,7 @@ impl Member {
     }
 }
 
-/// What pods ask for more (or less) than before, together.
+/// The total change in requests over a set of pods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Asks {
@@ -122,7 +122,7 @@ impl Asks {
         })
     }
 
-    /// What pods ask for more when they go back to what they had before the run.
+    /// The change in requests if the run is rolled back.
     pub fn back(run: &Run) -> Self {
         Self::back_to(run, run.baselines())
     }
@@ -183,25 +183,25 @@ pub struct Begun {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Event {
     Begun(Begun),
-    /// Said by the run of a workload.
+    /// An event from a workload's run.
     Of {
         member: usize,
         event: RunEvent,
     },
-    /// A workload has come to its end.
+    /// A workload finished.
     Ended {
         member: usize,
         outcome: Outcome,
     },
-    /// Nothing new begins: more have failed than may.
+    /// The failure budget is exceeded, so no further workload starts.
     Spent,
-    /// A sentence for people.
+    /// A message for the user.
     Notice(String),
     /// The last event.
     Total(Total),
 }
 
-/// How it ended for a workload.
+/// The result for one workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Outcome {
@@ -246,14 +246,14 @@ impl Outcome {
     }
 }
 
-/// The last line of `-o json`, and the table for people.
+/// The fleet result: the last line of `-o json`, and the summary table.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Total {
     pub exit_code: u8,
     pub began: Timestamp,
     pub items: Vec<Item>,
-    /// Of the workloads that have the new values.
+    /// Summed over the workloads that have the new values.
     pub asks: Asks,
 }
 

@@ -1,7 +1,7 @@
-//! Many workloads at once: who begins next, when nothing new begins any more, and how it all ends.
+//! Fleet scheduling: start order, concurrency, the failure budget and the exit code.
 //!
-//! A fleet has no record: its state is what the records of its workloads say. The same command again skips what is done and goes
-//! on with what was interrupted.
+//! A fleet has no record of its own; its state is in the records of its workloads. Rerunning the command skips finished
+//! workloads and resumes interrupted ones.
 
 mod event;
 pub mod promotion;
@@ -16,7 +16,7 @@ use std::str::FromStr;
 
 use super::exit::Exit;
 
-/// How many workloads are worked on at once.
+/// The number of concurrent workloads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Parallel {
     Auto,
@@ -24,7 +24,7 @@ pub enum Parallel {
 }
 
 impl Parallel {
-    /// Left to itself it takes a tenth of the fleet: a mistake that all have in common is found out early.
+    /// `Auto` is a tenth of the fleet, so that a mistake common to all workloads is caught early.
     pub fn of(self, workloads: usize) -> usize {
         match self {
             Self::Auto => workloads.div_ceil(10).clamp(4, 32),
@@ -45,7 +45,7 @@ impl FromStr for Parallel {
     }
 }
 
-/// How many workloads may fail: after one more, nothing new begins.
+/// The failure budget. Once it is exceeded, no further workload starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MaxFailed {
     Count(usize),
@@ -88,7 +88,7 @@ impl fmt::Display for MaxFailed {
     }
 }
 
-/// Where a workload of the fleet stands.
+/// The scheduling state of a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Standing {
     Waiting,
@@ -96,21 +96,21 @@ enum Standing {
     Over(Exit),
 }
 
-/// Where a workload has its turn.
+/// The wave and cluster that a workload is scheduled in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Place {
     pub wave: usize,
-    /// Each cluster has so many at work at once: one that falls silent holds up no other.
+    /// Concurrency is limited per cluster, so an unresponsive cluster does not block the others.
     pub cluster: usize,
 }
 
 #[derive(Clone, Debug)]
 pub struct Fleet {
-    /// In the order in which they begin.
+    /// In start order.
     members: Vec<(Place, Standing)>,
     parallel: usize,
     max_failed: usize,
-    /// What a signal ends the process with.
+    /// The exit code set by a signal.
     stopped: Option<Exit>,
 }
 
@@ -120,7 +120,7 @@ impl Fleet {
         Self { members, parallel, max_failed, stopped: None }
     }
 
-    /// Who begins now. A wave begins when the one before is over.
+    /// Starts the next workload, if one may start. A wave starts once the previous one has finished.
     pub fn begin(&mut self) -> Option<usize> {
         if self.stopped.is_some() || self.is_spent() {
             return None;
@@ -144,17 +144,17 @@ impl Fleet {
         self.members[member].1 = Standing::Over(exit);
     }
 
-    /// Nothing new begins, and the process ends with this.
+    /// Stops starting workloads and sets the exit code.
     pub fn stop(&mut self, exit: Exit) {
         self.stopped.get_or_insert(exit);
     }
 
-    /// More have failed than may.
+    /// Whether the failure budget is exceeded.
     pub fn is_spent(&self) -> bool {
         self.exits().filter(|exit| fails(*exit)).count() > self.max_failed
     }
 
-    /// What the process ends with, once nobody is at work any more.
+    /// The exit code once no workload is running.
     pub fn exit(&self) -> Exit {
         let has = |wanted: Exit| self.exits().any(|exit| exit == wanted);
         let first = self.stopped.or_else(|| has(Exit::RollbackIncomplete).then_some(Exit::RollbackIncomplete));
@@ -176,8 +176,8 @@ impl Fleet {
     }
 }
 
-/// Whether the values were tried and found wrong, or nobody could tell. Who is refused before anything was changed, or is in
-/// somebody else's hands, is named and costs nothing.
+/// Whether this result counts against the failure budget: the values failed or could not be judged. A workload that was
+/// refused in preflight or is locked by another process is reported but not counted.
 pub const fn fails(exit: Exit) -> bool {
     match exit {
         Exit::RolledBack | Exit::RollbackIncomplete | Exit::Inconclusive | Exit::Unexpected => true,
@@ -263,8 +263,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever ends in whatever order: never more at once than wanted, nothing new after the budget is spent, every one that
-        /// begins ends, and without failures everybody has a turn.
+        /// In any completion order: concurrency stays within the limit, nothing starts once the budget is exceeded,
+        /// every started workload ends, and all workloads start while the budget holds.
         #[test]
         fn laws(
             waves in prop::collection::vec(0_usize..3, 1..30),

@@ -1,4 +1,4 @@
-//! `--waves`: contexts one after the other, or growing shares of the workloads.
+//! `--waves`: a sequence of contexts, or growing shares of the workloads.
 
 use std::str::FromStr;
 
@@ -26,7 +26,7 @@ impl FromStr for Waves {
 }
 
 impl Waves {
-    /// The wave of each workload, by its context. Whoever is in no wave comes last.
+    /// The wave of each workload, given its context. Workloads in no wave come last.
     pub fn of(&self, contexts: &[Option<&str>]) -> Vec<usize> {
         match self {
             Self::Contexts(order) => {

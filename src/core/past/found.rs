@@ -1,4 +1,4 @@
-//! What is known of a container's past, and what a person has to know of it before the change.
+//! A container's usage history, and the risks it shows for the new values.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use super::line::Line;
 use crate::core::policy::duration_text;
 use crate::core::resources::{Key, Resources};
 
-/// Less than this missing is how any scraping goes.
+/// Gaps up to this share of the period are normal for scraping.
 const GAP: f64 = 0.02;
 
-/// The highest use, and whose.
+/// Peak usage and the pod that reached it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Peak {
     /// Millicores, or bytes.
@@ -22,29 +22,29 @@ pub struct Peak {
     pub at: Option<Timestamp>,
 }
 
-/// What the past says against the change, the least first.
+/// The risk that the history shows for the change, lowest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Risk {
     None,
-    /// The container would have been slowed down.
+    /// The container would have been throttled.
     Cpu,
-    /// Nobody knows.
+    /// There is not enough data.
     Unknown,
-    /// It would have been killed.
+    /// The container would have been OOM-killed.
     Memory,
 }
 
-/// What is known of a container. What nobody has measured is `None`, and never taken for nothing.
+/// A container's usage history. Unmeasured values are `None`, never zero.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Found {
     pub container: String,
     #[serde(with = "duration_text")]
     pub span: Duration,
-    /// For so long of it there is data.
+    /// How much of `span` has data.
     #[serde(with = "duration_text")]
     pub covered: Duration,
-    /// Samples of CPU use.
+    /// Number of CPU usage samples.
     pub samples: Option<u64>,
     pub above_request: Option<u64>,
     pub above_limit: Option<u64>,
@@ -53,7 +53,7 @@ pub struct Found {
     pub memory: Option<Peak>,
     pub memory_line: Line,
     pub restarts: Option<u64>,
-    /// Pods that were.
+    /// Number of pods that were OOM-killed.
     pub oom_kills: Option<u64>,
     pub wanted: Resources,
 }
@@ -70,12 +70,12 @@ impl Found {
         }
     }
 
-    /// The new value; a limit of 0 is none.
+    /// The new value. A limit of 0 means no limit.
     pub fn given(&self, key: Key) -> Option<u64> {
         self.wanted.get(key).filter(|value| *value > 0 || !key.is_limit())
     }
 
-    /// What a person has to know, the worst first. `true`: it warns.
+    /// Findings for the user, worst first. `true` marks a warning.
     pub fn sentences(&self) -> Vec<(bool, String)> {
         let mut out = Vec::new();
         let span = short(self.span);
@@ -94,7 +94,7 @@ impl Found {
         out
     }
 
-    /// How often it ended in that time.
+    /// The finding on restarts and OOM kills.
     fn ends(&self) -> (bool, String) {
         let count = |count: Option<u64>, one: &str, many: &str| match count {
             None => format!("{many} were not measured"),
@@ -133,7 +133,7 @@ impl Found {
     }
 }
 
-/// `7d`, `1d 4h`, `50m`: nobody needs the minutes of days.
+/// Formats a duration with at most two units: `7d`, `1d 4h`, `50m`.
 pub fn short(span: Duration) -> String {
     let (days, hours, minutes) = (span.as_secs() / 86_400, span.as_secs() / 3600 % 24, span.as_secs() / 60 % 60);
     let parts = if days > 0 { [(days, 'd'), (hours, 'h')] } else { [(hours, 'h'), (minutes, 'm')] };
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
     use crate::core::testing::block;
 
-    /// A quiet week of a container that asks for a limit of 128Mi and 250m.
+    /// A quiet week for a container whose new limits are 128Mi and 250m.
     fn week() -> Found {
         Found {
             container: "app".to_owned(),

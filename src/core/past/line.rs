@@ -1,4 +1,4 @@
-//! The highest value in each part of the time: what a chart draws.
+//! Peak usage per time bucket, for charts.
 
 use std::time::Duration;
 
@@ -8,21 +8,21 @@ use serde::{Deserialize, Serialize};
 use crate::core::analysis::series::{Point, whole};
 use crate::core::policy::duration_text;
 
-/// As many parts as there are columns in a chart, however long the time is.
+/// One bucket per chart column, whatever the length of the period.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Line {
-    /// The length of a part.
+    /// The bucket length.
     #[serde(with = "duration_text")]
     pub every: Duration,
-    /// Where the last part ends.
+    /// The end of the last bucket.
     pub until: Timestamp,
-    /// Millicores, or bytes. `None`: there is no data.
+    /// Millicores or bytes; `None` where there is no data.
     pub highest: Vec<Option<u64>>,
 }
 
 impl Line {
-    /// `points`: each stands at the end of its part.
+    /// Each point is stamped with the end of its bucket.
     pub(super) fn new(until: Timestamp, every: Duration, span: Duration, points: &[Point], scale: f64) -> Self {
         let count = usize::try_from(span.as_secs() / every.as_secs().max(1)).unwrap_or(0);
         let mut highest = vec![None; count];

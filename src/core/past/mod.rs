@@ -1,7 +1,6 @@
-//! What the containers of a workload used in the past, beside what they shall get: the questions to a Prometheus, and what
-//! follows from the answers. Nothing here asks.
+//! Usage history compared with the new values: builds the Prometheus queries and interprets their results.
 //!
-//! Each question is answered with one number, or with few points, however long the past is.
+//! Each query returns one number or a few points, whatever the length of the period.
 
 mod found;
 mod line;
@@ -16,45 +15,45 @@ use super::analysis::selector::Selector;
 use super::analysis::series::{Answer, whole};
 use super::resources::{Key, Resources};
 
-/// CPU use is a mean over so long: shorter bursts are not seen.
+/// CPU usage is averaged over this window, so shorter bursts are not visible.
 pub const MEAN: Duration = Duration::from_mins(5);
 
-/// A chart has so many columns at most.
+/// Maximum number of chart columns.
 const PARTS: u32 = 28;
 
-/// A container over a span of time that ends now.
+/// The history queries for one container, over a period that ends now.
 #[derive(Clone, Copy, Debug)]
 pub struct Past<'a> {
-    /// Its `lookback` is the span.
+    /// Its `lookback` is the period.
     pub selector: Selector<'a>,
     pub container: &'a str,
-    /// What it shall get.
+    /// The new values.
     pub wanted: &'a Resources,
 }
 
-/// What is asked in one go.
+/// One history query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ask {
-    /// How many samples of CPU use there are.
+    /// The number of CPU usage samples.
     Samples,
-    /// In how many of them it was above the new value of this key.
+    /// The number of samples above the new value of this key.
     Above(Key),
-    /// The pod with the highest CPU use.
+    /// The pod with the highest CPU usage.
     Cpu,
-    /// The pod with the highest memory.
+    /// The pod with the highest memory usage.
     Memory,
-    /// The same in each part of the time, of whichever pod had the most.
+    /// The peak across pods in each time bucket.
     CpuLine,
     MemoryLine,
-    /// When there was data at all.
+    /// When there was any data.
     Data,
     Restarts,
-    /// Pods that were killed for memory.
+    /// The number of OOM-killed pods.
     OomKills,
 }
 
 impl Past<'_> {
-    /// What is worth asking for these values.
+    /// The queries that these values need.
     pub fn asks(&self) -> Vec<Ask> {
         let cpu = [Key::RequestsCpu, Key::LimitsCpu].into_iter().filter(|key| self.wanted.get(*key).is_some());
         let above = cpu.map(Ask::Above);
@@ -71,12 +70,13 @@ impl Past<'_> {
         always.into_iter().chain(above).collect()
     }
 
-    /// How long a part of the time is that a chart has a column for.
+    /// The length of a chart bucket.
     fn part(&self) -> Duration {
         Duration::from_secs((self.selector.lookback / PARTS).as_secs().max(MEAN.as_secs()))
     }
 
-    /// When to ask. A subquery looks at whole multiples of its step, so that the part that has not ended yet is asked about at its end.
+    /// The evaluation time. Subqueries align to multiples of their step, so chart queries are evaluated at the end of
+    /// the current bucket.
     pub fn moment(&self, ask: Ask, now: Timestamp) -> Timestamp {
         if !matches!(ask, Ask::CpuLine | Ask::MemoryLine) {
             return now;
@@ -89,7 +89,7 @@ impl Past<'_> {
         let (matchers, pod, span) = (self.matchers(), &self.selector.source.label_names.pod, self.selector.window());
         let part = format!("{}s", self.part().as_secs());
         let (mean, by) = (MEAN.as_secs(), format!("max by ({pod})"));
-        // Two servers, or two scrape jobs, make copies of a series: each pod counts once.
+        // Replicated servers or scrape jobs duplicate series; count each pod once.
         let cpu = format!("{by} (rate(container_cpu_usage_seconds_total{{{matchers}}}[{mean}s]))");
         let grown = |metric: &str| {
             let series = format!("{metric}{{{matchers}}}[{span}]");
@@ -111,14 +111,14 @@ impl Past<'_> {
             }
             Ask::Data => format!("count(container_memory_working_set_bytes{{{matchers}}})[{span}:{mean}s]"),
             Ask::Restarts => grown("kube_pod_container_status_restarts_total"),
-            // cAdvisor's own counter goes away with the container that was killed.
+            // cAdvisor's OOM counter disappears with the killed container.
             Ask::OomKills => format!(
                 "sum({by} (max_over_time(kube_pod_container_status_last_terminated_reason{{{matchers},reason=\"OOMKilled\"}}[{span}])))"
             ),
         }
     }
 
-    /// Every point of memory of this pod in the part that ends at the moment of the question.
+    /// The query for this pod's raw memory samples in the bucket that ends at the evaluation time.
     pub fn memory_in_part(&self, pod: &str) -> String {
         let name = &self.selector.source.label_names.pod;
         let part = self.part().as_secs();
@@ -130,7 +130,7 @@ impl Past<'_> {
         format!("{},{name}=\"{}\"", self.selector.matchers(), self.container)
     }
 
-    /// What the answers say.
+    /// Builds the history from the query results.
     pub fn found(&self, answers: &[(Ask, Answer)], now: Timestamp) -> Found {
         let line = |ask: Ask, scale: f64| {
             let points = answers.iter().find(|(asked, _)| *asked == ask).map_or(&[][..], |(_, answer)| &answer.line);
@@ -155,7 +155,8 @@ impl Past<'_> {
             memory: peak(Ask::Memory, 1.0),
             memory_line: line(Ask::MemoryLine, 1.0),
             restarts: number(Ask::Restarts),
-            // Whoever tells of restarts has a series only for ends that there were.
+            // kube-state-metrics only has this series after a termination, so its absence means zero if restarts are
+            // reported.
             oom_kills: number(Ask::OomKills).or_else(|| number(Ask::Restarts).map(|_| 0)),
             wanted: *self.wanted,
         }

@@ -1,5 +1,5 @@
-//! The complete resource block of a container as the API server writes it. A policy compares blocks as text, so every key
-//! counts, and so does the spelling of every quantity.
+//! A container's complete `resources` block as the API server serializes it. Policies compare blocks as strings, so
+//! every key and the form of every quantity matter.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +8,20 @@ use serde::{Deserialize, Serialize};
 use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Key, Resources};
 
-/// `resources` of a container: all keys, also those that are not cpu or memory, in the server's own spelling.
+/// A container's `resources`, including keys other than cpu and memory, in the server's canonical form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct Block {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub requests: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<String, String>,
-    /// Devices (dynamic resource allocation): carried along, never changed.
+    /// Dynamic resource allocation claims, which are preserved unchanged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<BTreeMap<String, String>>,
 }
 
 impl Block {
-    /// This block with the named values. A value that it has already keeps its spelling.
+    /// This block with `values` applied. An equal value keeps its existing form.
     #[must_use]
     pub fn with(&self, values: &Resources) -> Self {
         let mut out = self.clone();
@@ -34,7 +34,7 @@ impl Block {
         out
     }
 
-    /// What the server sees when a manifest with this block is applied over `live`: the keys that only `live` has stay.
+    /// The result of applying this block over `live`: keys that only `live` has are kept.
     #[must_use]
     pub fn applied_over(&self, live: &Self) -> Self {
         let merged = |live: &BTreeMap<String, String>, own: &BTreeMap<String, String>| {
@@ -47,7 +47,7 @@ impl Block {
         }
     }
 
-    /// A value of ours: millicores or bytes. What does not parse cannot come from an API server.
+    /// A value in millicores or bytes. Quantities from an API server always parse.
     pub fn value(&self, key: Key) -> Option<u64> {
         let (half, name) = key.path().split_once('.')?;
         let text = if half == "requests" { &self.requests } else { &self.limits }.get(name)?;
@@ -58,7 +58,7 @@ impl Block {
         }
     }
 
-    /// What it says of cpu and memory.
+    /// The cpu and memory values.
     pub fn values(&self) -> Resources {
         let mut out = Resources::default();
         for key in Key::ALL {
@@ -67,7 +67,7 @@ impl Block {
         out
     }
 
-    /// Whether it says the same as the other one, however quantities are spelled: so controllers compare templates.
+    /// Semantic equality, ignoring the form of quantities, as controllers compare templates.
     pub fn is_same(&self, other: &Self) -> bool {
         let rest = |half: &BTreeMap<String, String>| {
             let others = half.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
@@ -78,7 +78,7 @@ impl Block {
             && self.claims == other.claims
     }
 
-    /// Whether it has every one of these values, however they are spelled.
+    /// Whether the block has all of these values, in any form.
     pub fn has(&self, values: &Resources) -> bool {
         values.present().all(|(key, value)| self.value(key) == Some(value))
     }
@@ -93,7 +93,7 @@ impl Block {
     }
 }
 
-/// The value as the API server writes it back: binary units where they divide it, else the largest decimal one.
+/// The canonical quantity: a binary suffix if one divides the value, otherwise the largest decimal one.
 fn spelled(key: Key, value: u64) -> String {
     if key.is_cpu() {
         return decimal(value, &["m", "", "k", "M", "G", "T", "P"]);
@@ -104,7 +104,7 @@ fn spelled(key: Key, value: u64) -> String {
     decimal(value, &["", "k", "M", "G", "T", "P", "E"])
 }
 
-/// `units` are a thousand apart.
+/// Consecutive `units` differ by a factor of 1000.
 fn decimal(value: u64, units: &[&str]) -> String {
     let (mut value, mut at) = (value, 0);
     while value > 0 && value.is_multiple_of(1000) && at + 1 < units.len() {
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
     use crate::core::testing::block as values;
 
-    /// Texts that a server of Kubernetes 1.37 leaves as they are.
+    /// A Kubernetes 1.37 API server returns these forms unchanged.
     #[rstest]
     #[case(Key::RequestsCpu, "1000m", "1")]
     #[case(Key::RequestsCpu, "0.5", "500m")]

@@ -1,5 +1,4 @@
-//! What a policy writes, what it may replace, and what it holds: the three tables of blocks that make one policy differ from
-//! another.
+//! The parameters of a policy: the resource blocks that it writes, may replace, and holds.
 
 use std::collections::BTreeMap;
 
@@ -9,30 +8,30 @@ use super::block::Block;
 use super::template::Template;
 use crate::core::resources::ContainerResources;
 
-/// Blocks by container.
+/// Resource blocks by container name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Blocks {
-    /// What the template shall have, complete.
+    /// The complete desired blocks.
     pub want: BTreeMap<String, Block>,
-    /// Blocks that may be replaced by `want`. Whatever else comes in is the user's and stays.
+    /// Blocks that `want` may replace. Any other incoming block is the user's choice and is kept.
     pub from: BTreeMap<String, Vec<Block>>,
-    /// Blocks that are held in the template when a stale manifest comes back: what we wanted, now and earlier.
+    /// Blocks that stay in the template when a stale manifest is applied: the current and earlier `want`.
     pub kept: BTreeMap<String, Vec<Block>>,
 }
 
-/// Blocks of earlier revisions that are remembered of a container. The first one is the manifest's and always stays.
+/// Maximum blocks remembered per container. The first is the manifest's and is never dropped.
 const MOST: usize = 16;
 
 impl Blocks {
-    /// For these values on top of the template. `before`: what the policy of an earlier revision has.
-    /// `None`: a container is not in the template.
+    /// The blocks for applying `values` to the template. `before` comes from the policy of an earlier revision. Returns
+    /// `None` if a container is not in the template.
     pub fn new(template: &Template, values: &ContainerResources, before: Option<&Self>) -> Option<Self> {
         let mut out = Self::default();
         for (name, values) in values {
             let now = template.get(name)?;
             let want = now.with(values);
             let earlier = before.and_then(|before| before.of(name)).filter(|(had, from, _)| {
-                // Somebody gave the container values of his own since: what was replaced before does not count any more.
+                // If the user has since set other values, the earlier blocks no longer apply.
                 *had == now || from.contains(now)
             });
             let (mut from, mut kept) = (vec![now.clone()], vec![want.clone()]);
@@ -40,12 +39,12 @@ impl Blocks {
                 from = [old_from, &[had.clone(), now.clone()]].concat();
                 kept = [old_kept, std::slice::from_ref(&want)].concat();
             }
-            // A stale manifest that lacks a key of what is live leaves that key as it is: the server sees the two merged.
+            // A stale manifest does not remove keys that it lacks, so admission sees it merged with the live block.
             let merged = from.iter().flat_map(|from| kept.iter().map(|live| from.applied_over(live)));
             let merged = merged.collect::<Vec<_>>();
             from.extend(merged);
             let from = few(from, Some(&want));
-            // The template has the values by itself: nothing is to be done to this container.
+            // This container already has the values.
             if from.is_empty() {
                 continue;
             }
@@ -56,7 +55,7 @@ impl Blocks {
         Some(out)
     }
 
-    /// The tables for what the template has now, where that is what we wanted earlier of every container.
+    /// The blocks that hold the current template, if every container has an earlier `want`.
     pub fn keeping(&self, template: &Template) -> Option<Self> {
         let mut out = self.clone();
         for (name, want) in &mut out.want {
@@ -77,13 +76,13 @@ impl Blocks {
         Some((self.want.get(name)?, self.from.get(name)?, self.kept.get(name)?))
     }
 
-    /// What a probe sends to see whether the policy acts: for each container a block that it replaces.
+    /// One replaceable block per container, which a probe sends to trigger the policy.
     pub fn base(&self) -> BTreeMap<String, Block> {
         self.from.iter().filter_map(|(name, from)| Some((name.clone(), from.first()?.clone()))).collect()
     }
 }
 
-/// Each block once, in order, without the one that is wanted now, and not endlessly many.
+/// Deduplicates in order, drops `except`, and caps the length.
 fn few(all: Vec<Block>, except: Option<&Block>) -> Vec<Block> {
     let mut out = Vec::<Block>::new();
     for block in all {
@@ -143,11 +142,11 @@ mod tests {
         let second = Blocks::new(&carried, &app("requests.cpu=3"), Some(&first)).unwrap();
         assert_eq!(second.from["app"], [block("1"), block("2")]);
         assert_eq!(second.kept["app"], [block("2"), block("3")]);
-        // Back to an earlier one: what is wanted now is never replaced.
+        // Returning to an earlier revision: the current `want` is never in `from`.
         let carried = template(&json!({"requests": {"cpu": "3"}}));
         let third = Blocks::new(&carried, &app("requests.cpu=2"), Some(&second)).unwrap();
         assert_eq!((third.want["app"].clone(), &third.from["app"]), (block("2"), &vec![block("1"), block("3")]));
-        // The last one is taken back before the template had it: the one before stays where it is.
+        // The last revision is withdrawn before it reaches the template: the previous one is held.
         let carried = template(&json!({"requests": {"cpu": "2"}}));
         let kept = second.keeping(&carried).unwrap();
         assert_eq!(
@@ -155,7 +154,7 @@ mod tests {
             (&block("2"), &vec![block("1")], &vec![block("2")])
         );
         assert_eq!(first.keeping(&template(&json!({"requests": {"cpu": "1"}}))), None);
-        // Own values in between: a new beginning.
+        // The user set other values in between, which resets the history.
         let own = template(&json!({"requests": {"cpu": "9"}}));
         assert_eq!(Blocks::new(&own, &app("requests.cpu=2"), Some(&second)).unwrap().from["app"], [block("9")]);
     }

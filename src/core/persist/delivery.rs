@@ -1,5 +1,5 @@
-//! Who brings the manifest of a workload again and again, as far as the object tells. What was changed behind their back
-//! lasts until they come the next time.
+//! Detection of the tool that manages a workload's manifest. Out-of-band changes last only until its next sync or
+//! upgrade.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub enum Delivery {
     Helm,
 }
 
-/// What each writes on its objects, the most telling first: Flux and Argo CD deliver charts too.
+/// Each tool's labels, most specific first: Flux and Argo CD also deploy Helm charts.
 const LABELS: [(&str, Option<&str>, Delivery); 4] = [
     ("kustomize.toolkit.fluxcd.io/name", None, Delivery::Flux),
     ("helm.toolkit.fluxcd.io/name", None, Delivery::Flux),
@@ -48,7 +48,7 @@ impl Delivery {
         [Self::Flux, Self::ArgoCd, Self::Helm].into_iter().find(|by| all.contains(by))
     }
 
-    /// When it writes the manifest again, as the end of a sentence.
+    /// When the tool next applies the manifest, as a phrase.
     pub const fn next(self) -> &'static str {
         match self {
             Self::Flux => "the next sync of Flux",
@@ -57,7 +57,7 @@ impl Delivery {
         }
     }
 
-    /// What has the manifest delivered now.
+    /// The command that applies the manifest now.
     pub const fn command(self) -> &'static str {
         match self {
             Self::Flux => "flux reconcile kustomization NAME --with-source",
@@ -66,7 +66,7 @@ impl Delivery {
         }
     }
 
-    /// Where the manifest is kept.
+    /// Where the manifest is stored.
     pub const fn source(self) -> &'static str {
         match self {
             Self::Flux | Self::ArgoCd => "git",
@@ -97,7 +97,7 @@ mod tests {
     #[case(json!({"managedFields": [{"manager": "kubectl"}, {"manager": "kustomize-controller"}]}), Some(Delivery::Flux))]
     #[case(json!({"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:c/web"}}), Some(Delivery::ArgoCd))]
     #[case(json!({"labels": {"app.kubernetes.io/managed-by": "Helm"}}), Some(Delivery::Helm))]
-    // A chart that Flux delivers.
+    // A chart deployed by Flux.
     #[case(json!({"labels": {"app.kubernetes.io/managed-by": "Helm", "helm.toolkit.fluxcd.io/name": "shop"}}), Some(Delivery::Flux))]
     #[case(json!({"labels": {"app.kubernetes.io/managed-by": "kustomize"}, "managedFields": [{"manager": "kubectl"}]}), None)]
     #[case(json!({}), None)]

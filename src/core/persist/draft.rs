@@ -1,4 +1,4 @@
-//! The policies as text for an administrator or the API server, and what is read back of them.
+//! Rendering of admission policy manifests, and parsing of installed policies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -13,14 +13,14 @@ use super::order::Order;
 use crate::core::resources::{ContainerResources, Key};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// The policies of a workload, each with a binding of the same name.
+/// The types of policy for a workload. Each has a binding of the same name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Form {
-    /// Changes the template at its next update.
+    /// Mutates the template on its next update.
     Template,
-    /// Changes pods when they are created.
+    /// Mutates pods on creation.
     Pods,
-    /// Only says what the first one does.
+    /// Only warns about what the template policy does.
     Warning,
 }
 
@@ -36,7 +36,7 @@ impl Form {
 
     const fn prefix(self) -> &'static str {
         match self {
-            // The same name in another kind: the server puts it before each warning.
+            // Both use the same name, because the server prefixes each warning with it.
             Self::Template | Self::Warning => "kapr-template",
             Self::Pods => "kapr-pods",
         }
@@ -51,7 +51,7 @@ impl Form {
     }
 }
 
-/// A policy and its binding, to be written.
+/// The rendered manifests of a policy and its binding.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Draft {
     pub form: Form,
@@ -59,18 +59,19 @@ pub struct Draft {
     /// Two YAML documents: the policy, then its binding.
     pub text: String,
     pub blocks: Blocks,
-    /// The first digits.
+    /// The short revision.
     pub revision: String,
-    /// Of the pods that it gives something to.
+    /// UIDs of the owners whose pods the policy mutates.
     pub owners: BTreeSet<String>,
 }
 
-/// Longest name of an object.
+/// Maximum length of an object name.
 const LONGEST: usize = 253;
 
-/// One name for each workload, so that there is never a second policy; too long ones are cut and told apart by a hash.
+/// The policy name. It is deterministic, so a workload never gets a duplicate policy. Long names are truncated and
+/// suffixed with a hash.
 pub fn name_of(form: Form, workload: &WorkloadRef) -> String {
-    // A namespace has no dot: two workloads never share a name.
+    // Namespaces contain no dots, so names cannot collide.
     let name = format!("{}-{}.{}.{}", form.prefix(), workload.namespace, plural(workload.kind), workload.name);
     if name.len() <= LONGEST {
         return name;
@@ -112,7 +113,7 @@ impl Draft {
     }
 }
 
-/// Puts each value in the place of its name in double braces, once: what a value holds is never read as a place.
+/// Substitutes `{{name}}` placeholders in one pass, so that values are never expanded again.
 fn fill(text: &str, values: &BTreeMap<&str, String>) -> String {
     let mut out = String::with_capacity(text.len() * 2);
     let mut rest = text;
@@ -126,16 +127,16 @@ fn fill(text: &str, values: &BTreeMap<&str, String>) -> String {
     out
 }
 
-/// What may stand between double quotes in YAML.
+/// Escapes text for a double-quoted YAML string.
 fn quoted(text: &str) -> String {
     let json = Value::from(text).to_string();
     json[1..json.len() - 1].to_owned()
 }
 
-/// Containers that a warning names.
+/// Maximum containers listed in a warning.
 const NAMED: usize = 3;
 
-/// `app: requests.cpu 100m -> 250m`, for a warning. Only names and quantities: nothing of it can end a string.
+/// `app: requests.cpu 100m -> 250m`, for a warning. Names and quantities need no escaping.
 fn changes(blocks: &Blocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
     let base = blocks.base();
     let one = |(name, values): (&String, &crate::core::resources::Resources)| {
@@ -151,27 +152,27 @@ fn changes(blocks: &Blocks, target: &ContainerResources, show: impl Fn(&str, &st
     text
 }
 
-/// A policy of ours as it is in the cluster.
+/// A kapr policy installed in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Installed {
     pub form: Form,
     pub name: String,
     pub workload: WorkloadRef,
-    /// Of the workload that it was made for.
+    /// UID of the workload it was created for.
     pub uid: String,
-    /// The first digits, as the template's annotation has them.
+    /// The short revision, as in the template's annotation.
     pub revision: String,
-    /// `user@host`, as the maker said.
+    /// The creator's self-reported `user@host`.
     pub by: String,
     pub created_at: Option<Timestamp>,
-    /// `None`: somebody changed the text so that it cannot be read.
+    /// `None` if the policy was edited and can no longer be parsed.
     pub blocks: Option<Blocks>,
-    /// Without a binding it does nothing.
+    /// A policy without a binding has no effect.
     pub bound: bool,
 }
 
 impl Installed {
-    /// From a policy object. `None`: it is not one of ours.
+    /// Parses a policy object; `None` if kapr did not create it.
     pub fn of(policy: &Value, bound: bool) -> Option<Self> {
         let meta = &policy["metadata"];
         let name = meta["name"].as_str()?;

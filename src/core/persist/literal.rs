@@ -1,5 +1,5 @@
-//! Values as they stand in a policy: CEL literals with single quotes, each resource block in `dyn(…)` because blocks differ
-//! in shape. What was written can be read back, so that a policy in the cluster is its own record.
+//! CEL literals for resource blocks. Strings use single quotes, and each block is wrapped in `dyn(…)` because blocks
+//! differ in shape. The literals can be parsed back, so an installed policy describes itself.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ fn one(block: &Block) -> String {
     format!("dyn({{{}}})", halves.join(", "))
 }
 
-/// A string of CEL. Nothing that ends it or begins a line gets through.
+/// A CEL string literal. Quotes and backslashes are escaped, and control characters become spaces.
 pub(super) fn text(text: &str) -> String {
     let mut out = String::from("'");
     for character in text.chars() {
@@ -52,7 +52,7 @@ pub(super) fn text(text: &str) -> String {
     out
 }
 
-/// Reads such a literal. `None`: somebody else wrote it.
+/// Parses a literal written by this module; `None` for anything else.
 pub(super) fn read(literal: &str) -> Option<Value> {
     let mut reader = Reader { rest: literal };
     let value = reader.value()?;

@@ -1,8 +1,8 @@
-//! Persistence: how a validated recommendation gets into the pod template at a change that happens anyway, without a
-//! component in the cluster. Admission policies as data, and what is to be made of what is seen of them.
+//! Persistence through admission policies, which write a validated recommendation into the pod template at its next
+//! update, without an in-cluster component. Renders the policies and interprets their state.
 //!
-//! The policies' text is constant and was run on real API servers (docs/persistence.md); only names, the workload's UID,
-//! the revision and the resource blocks are filled in. Nothing here talks to a cluster.
+//! The policy text is constant and tested on real API servers (docs/persistence.md). Only names, the workload UID, the
+//! revision and the resource blocks are substituted.
 
 mod block;
 mod blocks;
@@ -29,38 +29,38 @@ use serde::{Deserialize, Serialize};
 
 use super::adopt;
 
-/// In the template's annotations: the revision whose values all managed containers carry. Written by the policy.
+/// Template annotation, set by the policy: the revision whose values all managed containers have.
 pub const REVISION: &str = "kapr.dev/revision";
-/// On the workload, or in the template: `off` keeps every policy of ours away.
+/// Annotation on the workload or template: `off` disables kapr's policies for it.
 pub const OPT_OUT: &str = "kapr.dev/persist";
 
-/// What becomes of a recommendation once it is validated.
+/// How a validated recommendation is persisted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Persist {
-    /// Only the running pods have it.
+    /// Only the running pods have the values.
     #[default]
     #[serde(rename = "none")]
     None,
-    /// The next update that changes the pod template anyway carries it in.
+    /// The next update of the pod template also writes the values.
     AdmissionOnNextPodTemplateChange,
-    /// The same, and until then new pods get it when they are created.
+    /// As above, and until then new pods get the values on creation.
     #[serde(rename = "pods")]
     Pods,
-    /// The template gets it at once, and no pod is replaced for that.
+    /// The template is updated immediately, without replacing pods.
     #[serde(rename = "adopt")]
     Adopt,
 }
 
-/// What came of an order, once the cluster has answered.
+/// The result of a persistence request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Kept {
-    /// The policies were seen to act: the next change of the template carries the values in.
+    /// The policies are verified to be active: the next template update writes the values.
     Waiting,
     /// The template has the values.
     Carried,
-    /// `left`: what was written could not be taken away again.
+    /// `left` is set if the objects already written could not be removed.
     Failed { message: String, left: bool },
-    /// What came of a task on the template itself.
+    /// The result of an adopt task on the template.
     Template(adopt::Answer),
 }
 
@@ -69,7 +69,7 @@ impl Persist {
         matches!(self, Self::None)
     }
 
-    /// The word of `--persist`.
+    /// The value of `--persist`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",

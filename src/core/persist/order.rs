@@ -1,4 +1,4 @@
-//! What is to be persisted, and what that asks of the cluster as it is.
+//! Persistence requests, and the policies that they require.
 
 use std::collections::BTreeSet;
 
@@ -10,41 +10,39 @@ use crate::core::journal::RunStarted;
 use crate::core::resources::{ContainerResources, Key};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// The wish to keep what a run has proven.
+/// A request to persist a run's validated values.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Order {
     pub workload: WorkloadRef,
     pub uid: String,
-    /// The first digits, as the template's annotation has them.
+    /// The short revision, as in the template's annotation.
     pub revision: String,
     pub mode: Persist,
-    /// Also say it to whoever changes the workload with kubectl.
+    /// Also warn users who change the workload with kubectl.
     pub warn: bool,
     /// `user@host`.
     pub by: String,
     /// The recommendation.
     pub target: ContainerResources,
-    /// What all validated pods have of the touched containers, where they agree: the recommendation on top of what the
-    /// pods had.
+    /// The recommendation, plus the baseline values of its containers on which all validated pods agree.
     pub proven: ContainerResources,
-    /// UIDs of the objects that own the validated pods.
+    /// UIDs of the owners of the validated pods.
     pub owners: BTreeSet<String>,
 }
 
-/// What follows from the template as it is.
+/// What a request requires, given the current template.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Decision {
-    /// The template has the values and nothing has to bring them.
+    /// The template already has the values; no policy is needed.
     Carried,
     Refused(String),
-    /// These policies are to be in force.
-    /// The one for the template comes first.
+    /// The policies to install, the template policy first.
     Write {
         drafts: Vec<Draft>,
     },
 }
 
-/// Why a workload cannot be persisted, whatever the values.
+/// Why this workload cannot be persisted, whatever the values.
 pub fn refusal(kind: WorkloadKind, template: &Template) -> Option<String> {
     if kind == WorkloadKind::ReplicaSet {
         return Some("a ReplicaSet has no rollout that could carry the values: persist its Deployment".to_owned());
@@ -60,13 +58,13 @@ pub fn refusal(kind: WorkloadKind, template: &Template) -> Option<String> {
     template.opted_out.then(|| "the workload is annotated kapr.dev/persist=off".to_owned())
 }
 
-/// Decides on the policies. `born`: the containers of a pod that the template gives now, as the server admits it; only
-/// needed for [`Persist::Pods`].
-pub fn decide(order: &Order, template: &Template, born: Option<&Template>, installed: &[Installed]) -> Decision {
+/// Decides which policies to install. `new_pod` is a pod from the current template after admission; only
+/// [`Persist::Pods`] needs it.
+pub fn decide(order: &Order, template: &Template, new_pod: Option<&Template>, installed: &[Installed]) -> Decision {
     if let Some(refusal) = refusal(order.workload.kind, template) {
         return Decision::Refused(refusal);
     }
-    // A policy of an earlier workload of this name says nothing about this one.
+    // Ignore policies of an earlier workload with the same name.
     let before = |form: Form| {
         let same = installed.iter().find(|policy| policy.form == form && policy.uid == order.uid);
         same.and_then(|policy| policy.blocks.as_ref())
@@ -84,8 +82,8 @@ pub fn decide(order: &Order, template: &Template, born: Option<&Template>, insta
     if order.warn {
         drafts.push(Draft::new(Form::Warning, order, &blocks));
     }
-    if let Some(born) = born.filter(|_| order.mode == Persist::Pods) {
-        let Some(blocks) = Blocks::new(born, &with_proven(&order.target, &order.proven, born), before(Form::Pods))
+    if let Some(pod) = new_pod.filter(|_| order.mode == Persist::Pods) {
+        let Some(blocks) = Blocks::new(pod, &with_proven(&order.target, &order.proven, pod), before(Form::Pods))
         else {
             return missing();
         };
@@ -96,8 +94,8 @@ pub fn decide(order: &Order, template: &Template, born: Option<&Template>, insta
     Decision::Write { drafts }
 }
 
-/// The policy that keeps in the template what it has of an earlier revision, once a later one must not get there any more.
-/// `None`: it has nothing of ours.
+/// The policy that holds an earlier revision in the template after a pending one is withdrawn. `None` if the template
+/// has no persisted revision.
 pub fn keeping(waiting: &Installed, template: &Template) -> Option<Draft> {
     let blocks = waiting.blocks.as_ref()?.keeping(template)?;
     let order = Order {
@@ -114,7 +112,7 @@ pub fn keeping(waiting: &Installed, template: &Template) -> Option<Draft> {
     Some(Draft::new(Form::Template, &order, &blocks))
 }
 
-/// What the validated pods have of the touched containers, as far as they agree: the recommendation on top of what they had.
+/// The recommendation, plus the baseline values of its containers on which all validated pods agree.
 pub fn proven(target: &ContainerResources, baselines: &[ContainerResources]) -> ContainerResources {
     let mut out = target.clone();
     for (name, values) in &mut out {
@@ -129,7 +127,8 @@ pub fn proven(target: &ContainerResources, baselines: &[ContainerResources]) -> 
     out
 }
 
-/// The recommendation, and what earlier runs had left on the same containers of all its pods: it was proven together with that.
+/// The recommendation, plus the values that earlier runs left in the same containers of all pods. They were validated
+/// together.
 pub fn with_earlier(
     target: &ContainerResources,
     baselines: &[ContainerResources],
@@ -147,7 +146,7 @@ pub fn with_earlier(
     out
 }
 
-/// The recommendation, and beside it what the pods proved of the keys that the template has.
+/// The recommendation, plus the validated values of the other keys that the template sets.
 pub fn with_proven(
     target: &ContainerResources,
     proven: &ContainerResources,
@@ -166,8 +165,8 @@ pub fn with_proven(
 }
 
 impl Order {
-    /// What a run has proven, kept in the way that it asked for. `before`: what its pods had. Whose pods they are is for the caller
-    /// to add.
+    /// The request for a run's values and persist mode. `before` holds the pods' baselines. The caller fills in
+    /// `owners`.
     pub fn of(workload: &WorkloadRef, run: &RunStarted, by: &str, before: &[ContainerResources]) -> Self {
         Self {
             workload: workload.clone(),

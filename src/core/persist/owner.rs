@@ -1,5 +1,5 @@
-//! Who owns a workload, as far as its references tell. The controllers of some owners write the resources of all their pods from
-//! an object of their own: what was changed behind their back lasts until they look the next time.
+//! Operators that own a workload, from its owner references. Some set pod resources from their own custom resource and
+//! revert other changes on the next reconcile.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -7,35 +7,35 @@ use serde_json::Value;
 use crate::core::objection::Objection;
 use crate::core::workload::{Rival, WorkloadKind, WorkloadRef, WorkloadView};
 
-/// The object that a workload belongs to.
+/// The owner of a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Owner {
     /// `apps.kruise.io`.
     pub group: String,
     pub kind: String,
     pub name: String,
-    /// `None`: nobody knows what its controller does.
+    /// `None` if the controller's behavior is unknown.
     pub writes: Option<Writes>,
 }
 
-/// Where the resources of the pods come from.
+/// The field from which an operator sets pod resources.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Writes {
-    /// The project whose controller it is.
+    /// The operator's project name.
     pub by: String,
     /// The field to change.
     pub field: String,
-    /// The object that has it: `Service hello`.
+    /// The object that has the field: `Service hello`.
     pub of: String,
 }
 
-/// Kinds whose controller writes the resources of their pods.
+/// Kinds whose controller sets pod resources.
 struct Known {
     by: &'static str,
     group: &'static str,
     kinds: &'static [&'static str],
     field: &'static str,
-    /// The object that has the field; empty: the owner itself.
+    /// The object that has the field; empty for the owner itself.
     of: &'static str,
 }
 
@@ -83,7 +83,7 @@ const KNOWN: [Known; 13] = [
     ),
 ];
 
-/// What Strimzi runs beside the brokers, by the end of the Deployment's name.
+/// Strimzi's auxiliary Deployments, by name suffix.
 const BESIDE_KAFKA: [(&str, &str); 3] = [
     ("-entity-operator", "spec.entityOperator.topicOperator.resources and userOperator.resources"),
     ("-kafka-exporter", "spec.kafkaExporter.resources"),
@@ -101,8 +101,8 @@ const fn known(
 }
 
 impl Owner {
-    /// From the `metadata` of a workload. Controllers of Kubernetes itself are no owners here: a ReplicaSet's Deployment is read
-    /// with it, and a `CronJob` never changes a Job that is there.
+    /// Reads the owner from a workload's `metadata`. Built-in controllers are ignored: a ReplicaSet's Deployment is
+    /// handled separately, and a `CronJob` never changes an existing Job.
     pub fn of(meta: &Value) -> Option<Self> {
         let references = meta["ownerReferences"].as_array()?.iter().filter_map(|reference| {
             let (group, _) = reference["apiVersion"].as_str()?.split_once('/')?;
@@ -111,11 +111,11 @@ impl Owner {
             let owner = Self { group: group.to_owned(), kind: kind.to_owned(), name: name.to_owned(), writes };
             (!matches!(group, "apps" | "batch")).then_some((reference["controller"] == true, owner))
         });
-        // Not every operator says that it is the controller.
+        // Not every operator sets `controller: true`.
         references.max_by_key(|(controls, owner)| (owner.writes.is_some(), *controls)).map(|(_, owner)| owner)
     }
 
-    /// Why the resources of the workload are not to be changed on its pods, as the end of a sentence.
+    /// Why the workload's pods must not be resized, as a predicate that follows the workload's name.
     pub fn belongs(&self) -> Option<String> {
         let Writes { by, field, of } = self.writes.as_ref()?;
         let (kind, name) = (&self.kind, &self.name);
@@ -143,7 +143,7 @@ fn writes(group: &str, kind: &str, name: &str, child: &Value) -> Option<Writes> 
     })
 }
 
-/// A type on the command line whose pods somebody else writes: what to change instead.
+/// The error for a command-line resource type whose pods an operator manages, naming the field to change instead.
 pub fn written_type(typed: &str, name: &str) -> Option<Objection> {
     let lower = typed.to_ascii_lowercase();
     let lower = if lower == "ksvc" { format!("service.{KNATIVE}") } else { lower };
@@ -151,7 +151,7 @@ pub fn written_type(typed: &str, name: &str) -> Option<Objection> {
     let is_meant = |known: &Known, kind: &str| {
         let kind = kind.to_ascii_lowercase();
         let is_named = word == kind || word == format!("{kind}s") || word == format!("{kind}es");
-        // A bare `service` is one of Kubernetes.
+        // A bare `service` is the core Service.
         is_named && if group.is_empty() { kind != "service" } else { group.ends_with(known.group) }
     };
     let (known, kind) = KNOWN
@@ -165,7 +165,7 @@ pub fn written_type(typed: &str, name: &str) -> Option<Objection> {
     Some(Objection::new(sentence))
 }
 
-/// What the workload belongs to.
+/// The workload's owner, if any.
 pub fn found(workload: &WorkloadView) -> Option<&Owner> {
     workload.rivals.iter().find_map(|rival| match rival {
         Rival::Owner(owner) => Some(owner),
@@ -173,15 +173,15 @@ pub fn found(workload: &WorkloadView) -> Option<&Owner> {
     })
 }
 
-/// Why a run may not begin.
+/// The preflight error for a workload whose resources an operator manages.
 pub fn objection(workload: &WorkloadView) -> Option<Objection> {
     found(workload)?.objection(&workload.reference)
 }
 
-/// What may become of the template, where nobody knows the owner.
+/// The warning that an unknown owner may overwrite the template.
 pub fn note(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
-    // The template of a Job never changes.
+    // A Job's template is immutable.
     let owner = found(workload).filter(|owner| owner.writes.is_none() && reference.kind != WorkloadKind::Job);
     let Owner { group, kind, name, .. } = owner?;
     Some(format!("{reference} belongs to {kind} {name} ({group}), whose controller may write its template anew"))

@@ -1,4 +1,4 @@
-//! Which owners are known, and what is said of them.
+//! Owner detection and its messages.
 
 use rstest::rstest;
 use serde_json::json;
@@ -42,7 +42,7 @@ fn the_field_to_change_is_named(#[case] version: &str, #[case] kind: &str, #[cas
     assert_eq!(owner.belongs().unwrap(), want);
 }
 
-/// Strimzi does not say that it is the controller; a `CronJob`'s Job and a Deployment's ReplicaSet have their own rules.
+/// Strimzi does not set `controller: true`. Built-in owners are handled elsewhere.
 #[rstest]
 #[case::known_but_not_in_control(&[("example.com/v1", "Widget", "w", true), ("kafka.strimzi.io/v1", "Kafka", "k", false)], Some("k"))]
 #[case::the_controller_of_two(&[("example.com/v1", "Widget", "w", true), ("example.com/v1", "Gadget", "g", false)], Some("w"))]

@@ -1,5 +1,5 @@
-//! Proving that a policy acts, or acts no more: a dry run that changes the template and puts the old blocks in. Nothing is
-//! stored; the answer shows what admission made of it. An annotation alone would prove nothing.
+//! Verification that a policy is active or gone: a dry-run patch that changes the template and restores the old blocks.
+//! The response shows the effect of admission; the annotation alone is not sufficient.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::template::Template;
 pub struct Probe(pub Value);
 
 impl Probe {
-    /// Puts `base` into the template and changes it in one more place, so that the policy looks at it.
+    /// Writes `base` into the template and adds an annotation, so that the policy matches.
     pub fn new(template: &Template, base: &BTreeMap<String, Block>) -> Self {
         let mut patch = Vec::new();
         let path = "/spec/template/metadata/annotations";
@@ -26,7 +26,7 @@ impl Probe {
             let Some(block) = base.get(&one.name) else { continue };
             let list = if one.init { "initContainers" } else { "containers" };
             let path = format!("/spec/template/spec/{list}/{}", one.position);
-            // The template may have been changed since it was read.
+            // The template may have changed since it was read.
             patch.push(json!({"op": "test", "path": format!("{path}/name"), "value": one.name}));
             patch.push(json!({"op": "add", "path": format!("{path}/resources"), "value": block}));
         }
@@ -34,12 +34,12 @@ impl Probe {
     }
 }
 
-/// Whether the policy of this revision acted on the probe.
+/// Whether this revision's policy mutated the probe.
 pub fn shows_want(answer: &Template, want: &BTreeMap<String, Block>, revision: &str) -> bool {
     answer.revision.as_deref() == Some(revision) && answer.carries(want)
 }
 
-/// Whether no policy of ours acted on the probe. Containers that the template does not have any more say nothing.
+/// Whether no kapr policy mutated the probe. Containers no longer in the template are ignored.
 pub fn shows_base(answer: &Template, base: &BTreeMap<String, Block>) -> bool {
     base.iter().all(|(name, block)| answer.get(name).is_none_or(|now| now == block))
 }

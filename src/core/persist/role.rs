@@ -1,45 +1,45 @@
-//! What a policy in the cluster is good for now: whether it brings the values, keeps them, or does nothing any more.
+//! The current effect of an installed policy: pending, holding values, or inert.
 
 use super::draft::{Form, Installed};
 use super::template::Template;
 
-/// The part that a policy plays, told from the workload as it is.
+/// A policy's role, derived from the current state of its workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// The workload is gone, or another one has its name.
+    /// The workload was deleted or recreated.
     Orphaned,
-    /// It has no binding.
+    /// The policy has no binding.
     Unbound,
-    /// The workload is annotated to be left alone.
+    /// The workload has the opt-out annotation.
     OptedOut,
-    /// Somebody changed its text.
+    /// The policy was edited and cannot be parsed.
     Unreadable,
-    /// The next change of the template carries the values in.
+    /// The next template update writes the values.
     Waiting,
-    /// The template has the values and the manifest has others: without the policy they would come back.
+    /// The template has the values but the manifest does not, so removing the policy would revert them.
     Keeping,
-    /// The same, where nobody knows what the manifest has: `kubectl apply` was never used.
+    /// As above, but the manifest is unknown because `kubectl apply` was never used.
     PerhapsKeeping,
-    /// The manifest has the values itself.
+    /// The manifest already has the values.
     Needless,
-    /// The template has values of somebody's own, which the policy leaves alone.
+    /// The template has user-set values, which the policy does not replace.
     Yielding,
-    /// New pods get the values although the template has others.
+    /// New pods get the values although the template does not have them.
     Serving,
-    /// The template has changed since: its pods are no business of this policy.
+    /// The template has been updated, so the pod policy no longer applies.
     Served,
-    /// It tells whoever changes the workload with kubectl what the policy for the template does.
+    /// Warns kubectl users about what the template policy does.
     Warning,
-    /// There is nothing (any more) that it could tell of.
+    /// A warning policy without an active template policy.
     Pointless,
 }
 
 impl Role {
-    /// The roles of the policies of one workload, in their order.
+    /// The roles of one workload's policies, in the same order.
     pub fn of_all(policies: &[Installed], template: Option<&Template>) -> Vec<Self> {
         let role = |policy: &Installed| match policy.form {
             Form::Template | Form::Pods => Self::of(policy, template),
-            // It speaks of the other one, and goes with it.
+            // A warning policy follows the template policy.
             Form::Warning => match policies.iter().find(|other| other.form == Form::Template) {
                 Some(other) if !Self::of(other, template).is_inert() => Self::Warning,
                 _ => Self::Pointless,
@@ -48,13 +48,13 @@ impl Role {
         policies.iter().map(role).collect()
     }
 
-    /// `template`: of the workload that has the name now, if there is one.
+    /// `template` belongs to the workload that currently has this name, if any.
     pub fn of(policy: &Installed, template: Option<&Template>) -> Self {
         let Some(template) = template.filter(|template| template.uid == policy.uid) else { return Self::Orphaned };
         if !policy.bound {
             return Self::Unbound;
         }
-        // Who creates a pod does not see what its workload is annotated with.
+        // Pod admission cannot see the workload's annotations.
         if template.opted_out && policy.form != Form::Pods {
             return Self::OptedOut;
         }
@@ -78,7 +78,7 @@ impl Role {
         if blocks.from.iter().any(replaces) { Self::Waiting } else { Self::Yielding }
     }
 
-    /// Whether nothing would change if it were not there.
+    /// Whether removing the policy would change nothing.
     pub const fn is_inert(self) -> bool {
         match self {
             Self::Orphaned | Self::Unbound | Self::Needless | Self::Served | Self::Pointless => true,
@@ -93,7 +93,7 @@ impl Role {
         }
     }
 
-    /// A word for programs.
+    /// The machine-readable name.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Orphaned => "Orphaned",
@@ -112,7 +112,7 @@ impl Role {
         }
     }
 
-    /// What it does, and what would follow if it were removed.
+    /// The policy's effect, as a predicate that follows its name.
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Orphaned => "does nothing: the workload that it was made for is gone",
@@ -172,7 +172,7 @@ mod tests {
         .unwrap()
     }
 
-    /// The policies of the order, as a cluster would show them.
+    /// The request's policies as read back from a cluster.
     fn installed() -> Vec<Installed> {
         let base = template("100m", None, None);
         let Decision::Write { drafts } = decide(&order(), &base, Some(&base), &[]) else { panic!("nothing to write") };

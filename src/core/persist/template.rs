@@ -1,4 +1,4 @@
-//! The pod template of a workload as far as persistence looks at it: whole resource blocks and our annotations.
+//! The parts of a pod template that persistence uses: complete resource blocks and kapr's annotations.
 
 use std::collections::BTreeMap;
 
@@ -8,41 +8,41 @@ use super::block::Block;
 use super::{Delivery, OPT_OUT, Owner, REVISION};
 use crate::core::resources::{ContainerResources, Key};
 
-/// Where `kubectl apply` keeps the manifest that it was given.
+/// The annotation in which `kubectl apply` stores the manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// A container of the template.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerBlock {
     pub name: String,
-    /// Under `initContainers`; else under `containers`.
+    /// Listed under `initContainers` rather than `containers`.
     pub init: bool,
-    /// Its place in that list.
+    /// The index in that list.
     pub position: usize,
     pub block: Block,
 }
 
-/// The template as it is, or as a dry run answered.
+/// A live pod template, or one from a dry-run response.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Template {
-    /// Of the workload.
+    /// The workload's UID.
     pub uid: String,
     pub containers: Vec<ContainerBlock>,
-    /// What the template's annotation says.
+    /// The value of the revision annotation.
     pub revision: Option<String>,
-    /// Whether the template has annotations at all: a JSON patch has to know.
+    /// Whether the template has an annotations map, which a JSON patch needs to know.
     pub annotated: bool,
     pub opted_out: bool,
-    /// The blocks of the manifest that `kubectl apply` was given last; `None` where it was never used.
+    /// The blocks of the last applied manifest; `None` if `kubectl apply` was never used.
     pub manifest: Option<BTreeMap<String, Block>>,
-    /// Who brings the manifest again.
+    /// The tool that manages the manifest.
     pub delivery: Option<Delivery>,
-    /// What the workload belongs to.
+    /// The operator resource that owns the workload.
     pub owner: Option<Owner>,
 }
 
 impl Template {
-    /// From a workload of `apps/v1`, as the API server writes it.
+    /// Parses an `apps/v1` workload object.
     pub fn of(workload: &Value) -> Option<Self> {
         let meta = &workload["metadata"];
         let template = &workload["spec"]["template"];
@@ -68,7 +68,7 @@ impl Template {
         self.containers.iter().find(|one| one.name == name).map(|one| &one.block)
     }
 
-    /// Whether every container has these values, however they are spelled.
+    /// Whether every container has these values, in any form.
     pub fn has(&self, values: &ContainerResources) -> bool {
         values.iter().all(|(name, values)| self.get(name).is_some_and(|block| block.has(values)))
     }
@@ -78,14 +78,14 @@ impl Template {
         blocks.iter().all(|(name, block)| self.get(name) == Some(block))
     }
 
-    /// Whether the manifest itself says what these blocks do of cpu and memory, so that nothing has to keep it.
+    /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed.
     pub fn manifest_has(&self, blocks: &BTreeMap<String, Block>) -> Option<bool> {
         let manifest = self.manifest.as_ref()?;
         let same = |block: &Block, own: &Block| Key::ALL.into_iter().all(|key| block.value(key) == own.value(key));
         Some(blocks.iter().all(|(name, block)| manifest.get(name).is_some_and(|own| same(block, own))))
     }
 
-    /// The template with these values on top.
+    /// The template with these values applied.
     #[must_use]
     pub fn with(&self, values: &ContainerResources) -> Self {
         let mut out = self.clone();
@@ -98,7 +98,7 @@ impl Template {
     }
 }
 
-/// `None` where a block is not what an API server would write.
+/// `None` if a resource block is malformed.
 fn containers(spec: &Value) -> Option<Vec<ContainerBlock>> {
     let mut out = Vec::new();
     for (list, init) in [("containers", false), ("initContainers", true)] {

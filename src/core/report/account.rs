@@ -1,4 +1,4 @@
-//! One run of one workload as a report tells it: how it ended, what it changed, what was seen and what was not.
+//! The report data of one run: its outcome, changes, measurements and gaps in observation.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::core::rollout::outcome::Ending;
 use crate::core::status::{Operator, command, next_verbs};
 use crate::core::workload::WorkloadRef;
 
-/// What is known of a workload whose run is told.
+/// The inputs for one workload's report.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
     pub workload: &'a WorkloadRef,
@@ -41,69 +41,69 @@ pub struct Account {
     pub gaps: Vec<Gap>,
     pub lasting: Lasting,
     pub undo: Undo,
-    /// When it ended, or how far it has been worked on.
+    /// When the run ended, or last made progress.
     pub until: jiff::Timestamp,
-    /// What goes on with a run that has stopped half-way.
+    /// The command that resumes an interrupted run.
     pub resume: Option<String>,
-    /// The other runs that are kept, the last one first.
+    /// The other recorded runs, newest first.
     pub others: Vec<(Chapter, Effect)>,
 }
 
-/// How a run stands, for somebody who knows none of our words.
+/// A run's state, simplified for report readers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Standing {
-    /// Some pods could not be put back: a person has to look.
+    /// Some pods could not be restored and need manual action.
     NeedsHelp,
-    /// Not over, and nobody works on it.
+    /// Unfinished, with no process running it.
     Halted,
     UnderWay,
     Undone,
-    /// Stopped for good; pods keep what they have.
+    /// Stopped permanently; pods keep their current values.
     Aborted,
     Superseded,
     Done,
 }
 
-/// One value that the run was to bring.
+/// One target value of the run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wanted {
     pub container: String,
     pub key: Key,
     /// Millicores or bytes.
     pub value: u64,
-    /// What pods had, and how many of them: the most frequent first.
+    /// Previous values with their pod counts, most frequent first.
     pub before: Vec<(Option<u64>, usize)>,
 }
 
-/// What one evaluator saw in the whole run, with the step of each look.
+/// One evaluator's measurements over the run, each with its step.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Signal {
     pub evaluator: String,
     pub looks: Vec<(usize, Look)>,
 }
 
-/// What was not observed, or is not known any more.
+/// Something that was not observed, or is no longer known.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Gap {
-    /// No live signal was asked for.
+    /// No analysis was configured.
     NothingMeasured,
-    /// Steps that passed although an analysis was asked for and there is no look.
+    /// Steps that passed without a measurement although analysis was configured.
     StepsNotMeasured(usize),
-    /// So many looks of all that there were could not tell. `why`: the last one.
+    /// Some of the evaluator's measurements were inconclusive or errors.
     CouldNotTell {
         evaluator: String,
         looks: usize,
         of: usize,
     },
-    /// There was nobody to compare with.
+    /// Some measurements had no control group.
     NoControl {
         evaluator: String,
         looks: usize,
         of: usize,
     },
-    /// Pods that the run did not resize, or not for good.
+    /// Pods that were skipped, evicted or changed externally.
     LeftAlone(Vec<Box<str>>),
-    /// Pods that run now and do not have the values.
+    /// Current pods that do not have the values.
     WithoutValues {
         pods: usize,
         of: usize,
@@ -111,20 +111,20 @@ pub enum Gap {
     PodsNotRead(String),
     PodsNotKept,
     WorkloadGone,
-    /// Signals are not watched any more once a run is over.
+    /// Nothing is measured after a run ends.
     AfterTheEnd,
 }
 
-/// Whether pods that are made from now on get the values, too.
+/// Whether new pods also get the values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Lasting {
-    /// Nothing is to last, or a later run decides.
+    /// Not applicable: the run did not succeed, the workload is gone, or there is a later run.
     NotAsked,
     NotKnown,
     InTemplate,
-    /// An admission policy brings them with the next change of the template.
+    /// An admission policy writes them at the next template update.
     WithNextDeploy,
-    /// New pods get these old values; the command keeps the new ones.
+    /// New pods get the old values; the command persists the new ones.
     OnThesePodsOnly {
         born_with: ContainerResources,
         keep: String,
@@ -134,17 +134,17 @@ pub enum Lasting {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Undo {
     Command(String),
-    /// It is undone already.
+    /// Already rolled back.
     Nothing,
-    /// Only the last run can be undone.
+    /// Only the last run can be rolled back.
     LaterRun(u32),
     WorkloadGone,
-    /// The template has the values by now, from somebody else: a manifest has to bring the old ones.
+    /// The values reached the template through a deploy, so only a manifest can revert them.
     InTemplate,
 }
 
 impl Account {
-    /// Of the last run, or of the one with this number. `Err`: the numbers that are kept.
+    /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
     pub fn of(source: Source<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
         let mut all = chapters(source.record, source.operator, now);
         let number = |chapter: &Chapter| chapter.summary.started.run;
@@ -188,7 +188,7 @@ impl Account {
         })
     }
 
-    /// The longest window that was judged.
+    /// The longest measurement window.
     pub fn lookback(&self) -> Option<Duration> {
         self.signals.iter().flat_map(|signal| &signal.looks).map(|(_, look)| look.lookback).max()
     }
@@ -284,7 +284,7 @@ const fn is_left_alone(row: &PodRow) -> bool {
     }
 }
 
-/// Evaluators that hold the pods against those that were not resized.
+/// Evaluators that use a control group.
 const COMPARED: [&str; 2] = [cpu_throttling::NAME, cpu_pressure::NAME];
 
 fn of_signal(signal: &Signal) -> Vec<Gap> {

@@ -1,4 +1,4 @@
-//! What a run changed of what its pods ask for. What is not known is a variant, never a zero.
+//! The change in resource requests that a run made. An unknown change is a variant, never zero.
 
 use crate::core::history::Chapter;
 use crate::core::journal::RunSummary;
@@ -6,7 +6,7 @@ use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Amounts, ContainerResources};
 use crate::core::rollout::outcome::Ending;
 
-/// Requests of CPU and memory over some pods, before a run and after it. Of the containers that the run was about.
+/// Total CPU and memory requests of the resized containers, before and after a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Change {
     pub pods: usize,
@@ -16,27 +16,27 @@ pub struct Change {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// So many pods were seen with the new values.
+    /// The change over the pods that were observed at the new values.
     Changed(Change),
-    /// Every pod that was touched was seen back at its old values, or none was touched.
+    /// Every resized pod was observed back at its old values, or none was resized.
     Unchanged,
     Unknown(Unknown),
 }
 
-/// Why it cannot be said what a run changed.
+/// Why a run's change is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unknown {
     NotOver,
-    /// What became of its pods is told by the run that took over.
+    /// The superseding run reports these pods.
     Superseded {
         by_run: u32,
     },
     NotRestored {
         pods: usize,
     },
-    /// Stopped for good while pods were on their way.
+    /// Aborted while resizes were in flight.
     StoppedOnTheWay,
-    /// Some pods went or were left out, and they had different values before.
+    /// Some pods were deleted or skipped, and the baselines differ between pods.
     WhichPods {
         at_target: usize,
         touched: usize,
@@ -71,7 +71,7 @@ impl Effect {
     }
 }
 
-/// The pods that were last seen at target have the new values.
+/// The change over the pods that were last observed at target.
 fn held(run: &RunSummary) -> Effect {
     let at_target = run.steps.iter().rfind(|step| step.at_target.is_some()).map_or(0, |step| step.pods);
     if at_target == 0 {
@@ -80,7 +80,7 @@ fn held(run: &RunSummary) -> Effect {
     let touched = run.before.iter().fold(0_usize, |all, (_, pods)| all.saturating_add(*pods));
     let of = |block: &ContainerResources, pods| Change::of(block, &run.started.target, pods);
     match &run.before[..] {
-        // Which of them went does not matter: all had the same.
+        // All pods had the same baseline, so it does not matter which ones remain.
         [(block, _)] => Effect::Changed(of(block, at_target)),
         blocks if at_target == touched => {
             Effect::Changed(blocks.iter().map(|(block, pods)| of(block, *pods)).fold(Change::default(), Change::and))
@@ -98,7 +98,7 @@ impl Change {
         Self { pods, before: asked(before, pods), after: asked(&after.collect(), pods) }
     }
 
-    /// Both together.
+    /// The sum of both changes.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -108,12 +108,12 @@ impl Change {
         }
     }
 
-    /// Millicores that are asked for beyond what was before; negative: freed. `None`: nobody asks for CPU.
+    /// The change in requested millicores, negative if freed. `None` if there are no CPU requests.
     pub fn cpu(&self) -> Option<i64> {
         difference(self.before.cpu.map(Millicores::get), self.after.cpu.map(Millicores::get))
     }
 
-    /// The same in bytes of memory.
+    /// The change in requested bytes of memory.
     pub fn memory(&self) -> Option<i64> {
         difference(self.before.memory.map(Bytes::get), self.after.memory.map(Bytes::get))
     }
@@ -126,7 +126,7 @@ fn difference(before: Option<u64>, after: Option<u64>) -> Option<i64> {
     Some(i64::try_from(beyond).unwrap_or(if beyond < 0 { i64::MIN } else { i64::MAX }))
 }
 
-/// What so many pods with these containers ask for.
+/// The total requests of `pods` pods with these containers.
 fn asked(containers: &ContainerResources, pods: usize) -> Amounts {
     let one = containers
         .values()

@@ -1,5 +1,4 @@
-//! What a report says, and every sum in it: the runs of a record as one page for people who were not there. How it looks is the
-//! business of `render/report/`.
+//! Report data and totals, built from run records. `render/report/` formats them.
 
 mod account;
 mod effect;
@@ -26,11 +25,11 @@ pub struct Report {
     pub prices: Option<Prices>,
     /// By namespace and name.
     pub accounts: Vec<Account>,
-    /// Workloads whose record cannot be read, and why.
+    /// Workloads whose record is unreadable, with the reason.
     pub unread: Vec<(WorkloadRef, String)>,
 }
 
-/// What was asked for.
+/// The scope of a report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Place {
     Workload,
@@ -41,13 +40,13 @@ pub enum Place {
 /// Sums over the workloads of a report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Totals {
-    /// Over the workloads of which it is known.
+    /// Summed over the workloads whose change is known.
     pub change: Change,
     /// Workloads whose pods have new values.
     pub changed: usize,
-    /// Workloads that are as they were.
+    /// Workloads without a change.
     pub unchanged: usize,
-    /// Workloads that are in no sum.
+    /// Workloads excluded from the sums.
     pub unknown: usize,
 }
 
@@ -61,7 +60,7 @@ impl Report {
         })
     }
 
-    /// How many runs stand so.
+    /// The number of runs in this state.
     pub fn count(&self, standing: Standing) -> usize {
         self.accounts.iter().filter(|account| account.standing == standing).count()
     }

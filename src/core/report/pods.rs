@@ -1,4 +1,4 @@
-//! The pods of a run: what they had, what they have now, and how often they have restarted since.
+//! The pods of a run: previous values, current values and restarts.
 
 use std::collections::BTreeMap;
 
@@ -9,26 +9,26 @@ use crate::core::persist::Delivery;
 use crate::core::pod::{PodUid, PodView};
 use crate::core::resources::ContainerResources;
 
-/// What was seen of a workload when the report was made.
+/// The live state of a workload at report time.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Live {
     Seen {
         template: ContainerResources,
-        /// Who brings its manifest.
+        /// The tool that manages its manifest.
         delivery: Option<Delivery>,
         pods: BTreeMap<PodUid, PodView>,
     },
-    /// It was deleted.
+    /// The workload was deleted.
     Gone,
-    /// Why it could not be read.
+    /// The read error.
     Unread(String),
 }
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Pods {
-    /// Those of the last run, by the step that took them.
+    /// The pods of the last run, ordered by step.
     Listed(Vec<PodRow>),
-    /// Of an earlier run the record keeps how many there were.
+    /// For earlier runs, the record keeps only the count.
     Counted(usize),
 }
 
@@ -36,7 +36,7 @@ pub enum Pods {
 pub struct PodRow {
     pub name: Box<str>,
     pub fate: Fate,
-    /// In the order of the wanted values: millicores or bytes; `None`: it had none.
+    /// Millicores or bytes, in the order of the target values; `None` if unset.
     pub before: Vec<Option<u64>>,
     pub now: Now,
 }
@@ -44,9 +44,9 @@ pub struct PodRow {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Now {
     Seen {
-        /// What the runtime has, in the order of the wanted values; `None`: not reported, or none.
+        /// Actual values, in the order of the target values; `None` if unset or not reported.
         values: Vec<Option<u64>>,
-        /// Restarts of its containers since the run took it.
+        /// Container restarts since the run selected the pod.
         restarts: u32,
     },
     Gone,
@@ -69,7 +69,7 @@ pub(super) fn listed(run: &Run, wanted: &[Wanted], live: &Live) -> Vec<PodRow> {
     rows
 }
 
-/// The step that took the pod, from 0; those that were left alone come last.
+/// The zero-based step that selected the pod. Excluded pods sort last.
 const fn step(fate: Fate) -> usize {
     match fate {
         Fate::Taken { step } => step,
@@ -87,7 +87,7 @@ fn values(pod: &PodView, wanted: &[Wanted]) -> Vec<Option<u64>> {
     wanted.iter().map(value).collect()
 }
 
-/// Pods that are there now, and how many of them do not have the wanted values.
+/// The number of current pods, and of those without the target values.
 pub(super) fn without(pods: &BTreeMap<PodUid, PodView>, wanted: &[Wanted]) -> (usize, usize) {
     let target = wanted.iter().map(|one| Some(one.value)).collect::<Vec<_>>();
     (pods.len(), pods.values().filter(|pod| values(pod, wanted) != target).count())

@@ -1,14 +1,14 @@
-//! Money, where somebody says what a core and a GiB cost.
+//! Cost estimates from user-supplied prices.
 
 use super::effect::Change;
 use crate::core::analysis::decimal::Decimal;
 
-/// What is paid for a month. At least one of the two is there.
+/// Monthly prices. At least one is set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Prices {
-    /// For a core.
+    /// Per core.
     pub cpu: Option<Decimal>,
-    /// For a GiB.
+    /// Per GiB.
     pub memory: Option<Decimal>,
     pub currency: String,
 }
@@ -16,7 +16,7 @@ pub struct Prices {
 const GIB: i128 = 1 << 30;
 
 impl Prices {
-    /// What is saved in a month; negative: what is paid beyond. `None`: nothing that has a price was asked for.
+    /// The monthly saving, negative for an increase. `None` if no priced resource is requested.
     pub fn saved(&self, change: &Change) -> Option<Decimal> {
         let part = |price: Option<Decimal>, beyond: Option<i64>, unit: i128| {
             let paid = i128::from(price?.get_millionths()) * i128::from(beyond?);

@@ -1,4 +1,4 @@
-//! Sums and gaps of a report, from records as runs write them.
+//! Report totals and gaps, computed from realistic records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ fn started(target: &str) -> Entry {
     Entry::RunStarted(Box::new(RunStarted { target, ..testing::run_started() }))
 }
 
-/// So many pods with each of these blocks, in one step.
+/// One step that selects the given number of pods for each baseline block.
 fn taken(blocks: &[(&str, usize)]) -> Entry {
     let all = blocks.iter().enumerate().flat_map(|(baseline, (_, pods))| (0..*pods).map(move |_| baseline));
     let pods = all.enumerate().map(|(n, baseline)| {

@@ -1,5 +1,4 @@
-//! The analysis of a step: when to ask, what was found, and what follows from it. The rules are `core/analysis`; here
-//! they meet the pods of a run and its record.
+//! The analysis phase of a step: applies the rules of `core/analysis` to the run's pods and record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -26,24 +25,24 @@ use crate::core::analysis::selector::{Selector, Whose};
 use crate::core::journal::{Entry, Fate, Run};
 use crate::core::pod::PodUid;
 
-/// Pods that are named in the sentence of a failed analysis.
+/// Maximum pods listed in a failure message.
 const NAMED: usize = 3;
 
-/// What this process knows of the analysis beside the record.
+/// In-memory analysis state.
 #[derive(Clone, Debug)]
 pub(super) struct Progress {
-    /// The recorded state, with the looks that were no news to the record.
+    /// The recorded state, plus the repeated measurements that were not recorded.
     state: AnalysisState,
-    /// The moment that was asked about, until the answers are in.
+    /// Evaluation time of the queries in flight.
     asked: Option<Timestamp>,
 }
 
-/// What follows for the step.
+/// The effect of the analysis on the step.
 pub(super) enum Next {
     Wait,
     Pass,
     Fail(Cause),
-    /// A person has to decide.
+    /// Stop and let the user decide.
     Hold(Stop),
 }
 
@@ -52,7 +51,7 @@ pub(super) fn started(run: &Run, step: usize) -> Event {
     Event::AnalysisStarted { step, evaluators: evaluators.iter().map(|evaluator| evaluator.name()).collect() }
 }
 
-/// Takes in answers, asks when it is time, and concludes when it can be told.
+/// Applies query results, starts the next round when it is due, and concludes when there is a decision.
 pub(super) fn advance(rollout: &mut Rollout, step: usize, observation: &Observation<'_>, out: &mut Out) -> Next {
     let policy = rollout.run.started.policy.analysis.clone();
     let evaluators = evaluators(&policy);
@@ -79,7 +78,7 @@ pub(super) fn advance(rollout: &mut Rollout, step: usize, observation: &Observat
     }
 }
 
-/// What a reader is told of the wait.
+/// The wait reason to display.
 pub(super) fn waiting(rollout: &Rollout, began: Timestamp, observation: &Observation<'_>) -> Option<WaitingOn> {
     let policy = &rollout.run.started.policy.analysis;
     let progress = progress(rollout, observation.now);
@@ -99,7 +98,7 @@ fn progress(rollout: &Rollout, now: Timestamp) -> Progress {
     rollout.analysis.clone().unwrap_or_else(|| Progress { state: recorded(), asked: None })
 }
 
-/// Judges the answers to the round of questions that is out. An answer to another one is too late to matter.
+/// Judges the results of the round in flight. Results of any other round are stale and ignored.
 fn take_in(
     rollout: &mut Rollout,
     step: usize,
@@ -137,7 +136,7 @@ fn looks(
         let name = evaluator.name();
         let of = |past: bool| measured.iter().find(|one| one.question.evaluator == name && one.question.past == past);
         let now = of(false)?;
-        // Without the past that was asked for, the comparison would be another one.
+        // A failed baseline query is an error, because judging without the baseline would change the comparison.
         let failed = [Some(now), of(true)].into_iter().flatten().find_map(|one| one.answer.as_ref().err());
         let look = match (&now.answer, failed) {
             (Ok(answer), None) => {
@@ -200,13 +199,12 @@ fn next(
     state.next(policy, evaluators, &server, &gate, observation.now)
 }
 
-/// Pods of this run that are there.
+/// The run's selected pods that still exist.
 fn taken(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &Pod)> {
     rollout.pods.iter().filter(|(_, pod)| matches!(pod.fate, Some(Fate::Taken { .. })) && !pod.is_gone())
 }
 
-/// Since when the pod has been at target. The record proves an earlier time than this process has seen if nobody has
-/// changed the pod's spec since.
+/// Since when the pod has been at target. An earlier recorded time counts if the pod's generation has not changed.
 fn at_target_since(rollout: &Rollout, uid: &PodUid, pod: &Pod, observation: &Observation<'_>) -> Option<Timestamp> {
     let Stand::There { .. } = pod.stand else { return None };
     let (seen, generation) = (observation.wall(pod.since), observation.pods.get(uid)?.generation);
@@ -233,7 +231,7 @@ fn expected(rollout: &Rollout, observation: &Observation<'_>) -> Expected {
         .map(|(uid, intent, explained)| (*uid, Canary { name: &intent.name, before: &intent.restarts, explained }));
     let canary = canary.collect::<BTreeMap<_, _>>();
     let control = match rollout.run.started.policy.analysis.control {
-        // Pods that an earlier run of the chain has touched are no control.
+        // Pods resized by a superseded run are not in the control group.
         ControlChoice::Auto => {
             let free = rollout.pods.iter().filter(|(_, pod)| pod.stand == Stand::Free && pod.fate.is_none());
             free.map(|(uid, _)| uid).collect::<BTreeSet<_>>()
@@ -247,7 +245,7 @@ fn selector<'a>(workload: &'a crate::core::workload::WorkloadRef, policy: &'a An
     Selector { whose: Whose::Workload(workload), source: &policy.prometheus, lookback: policy.lookback }
 }
 
-/// The pods that failed, with what they had and where the line was.
+/// The failure message: the failing pods with their values and cutoffs.
 fn sentence(look: &Look) -> String {
     let failing = look.pods.iter().filter(|pod| pod.fails == Fails::Yes).collect::<Vec<_>>();
     let mut out = format!("{} of {} pods failed", look.canary.failing, look.canary.pods);

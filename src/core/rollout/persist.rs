@@ -1,5 +1,4 @@
-//! What is ordered of the cluster to keep values, and what follows from the answer: those of the run once they are proven, those
-//! that were kept before it once it is undone.
+//! The persistence phase of a run: persists validated values, and restores the previous policy on rollback.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +9,7 @@ use super::step::{Out, Rollout, warning};
 use crate::core::journal::{Entry, Fate};
 use crate::core::persist::{Kept, Order};
 
-/// How the run ends, what is written about the policies, and what a person should know.
+/// The run's ending, the journal entry and the user notice for a persistence result.
 pub(super) fn outcome(rollout: &Rollout, kept: &Kept) -> (Ending, Option<Entry>, Option<Event>) {
     match kept {
         Kept::Waiting => (Ending::ValidatedAwaitingPersistence, None, None),
@@ -18,7 +17,7 @@ pub(super) fn outcome(rollout: &Rollout, kept: &Kept) -> (Ending, Option<Entry>,
             let revision = rollout.run.started.revision.clone();
             (Ending::Persisted, Some(Entry::Persisted { revision }), None)
         }
-        // Only asked for where the template itself is changed.
+        // Only occurs with adopt.
         Kept::Template(_) => (Ending::ValidatedWithoutPersistence, None, None),
         Kept::Failed { message, left } => {
             let told = warning(format!("the values are not persisted: {message}"));
@@ -36,20 +35,20 @@ pub(super) fn order(rollout: &Rollout, observation: &Observation<'_>) -> Order {
     Order { owners, ..Order::of(&rollout.workload, started, &rollout.run.by, &baselines) }
 }
 
-/// What kept the values of an earlier run until this one began.
+/// An earlier run's policy that this run removed.
 #[derive(Clone, Debug)]
 pub(super) struct Displaced {
     pub order: Order,
     pub stands: Stands,
 }
 
-/// How far it is on its way back.
+/// Progress in restoring that policy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stands {
     Away,
     Ordered,
     Back,
-    /// It could not be put back.
+    /// Restoring failed.
     Lost,
 }
 
@@ -59,7 +58,7 @@ impl Displaced {
     }
 }
 
-/// A run that is undone puts back what it has taken away, while its pods go back. `true`: there is nothing (any more) to put back.
+/// Restores the displaced policy during a rollback. Returns `true` once nothing is left to restore.
 pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, out: &mut Out) -> bool {
     let Some(displaced) = rollout.displaced.as_mut().filter(|displaced| displaced.is_due()) else { return true };
     if let WorkloadSighting::Gone(_) = observation.workload {
@@ -74,7 +73,7 @@ pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, 
             }
             return false;
         }
-        // One that came into the template meanwhile is noted by whoever sees it there.
+        // If the values reached the template meanwhile, the next command that observes this records it.
         Some(Kept::Waiting | Kept::Carried) => {
             out.entries.push(Entry::PersistenceRestored);
             let message = format!("revision {revision} is kept by its admission policy again, as before this run");

@@ -1,4 +1,4 @@
-//! The last stage of a run that is to be kept: ordered once, ended by the answer.
+//! The persistence phase: requested once, and ended by the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The live view: a bar for the whole fleet, a line for each workload at work, and those that did not end well.
+//! The live fleet view: a progress bar, a line per running workload, and the failures.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -13,18 +13,18 @@ use crate::render::{look, text, wording};
 pub struct Board {
     begun: Option<(Timestamp, Begun)>,
     rows: Vec<Row>,
-    /// The last thing that is to be known of the whole.
+    /// The latest fleet-wide notice.
     notice: Option<String>,
 }
 
-/// What is shown of a workload.
+/// The displayed state of a workload.
 #[derive(Clone, Debug, Default)]
 struct Row {
     since: Option<Timestamp>,
-    /// The present step, from 1, of so many.
+    /// The current step, starting at 1.
     step: usize,
     steps: usize,
-    /// Pods of the steps so far, of so many.
+    /// Pods selected by the steps so far.
     taken: usize,
     pods: usize,
     says: String,
@@ -32,7 +32,7 @@ struct Row {
     ended: Option<(Timestamp, Outcome)>,
 }
 
-/// Cells of the bar.
+/// Width of the progress bar.
 const BAR: usize = 20;
 const NAME: usize = 48;
 
@@ -74,7 +74,7 @@ impl Row {
 }
 
 impl Board {
-    /// `██████░░░░ 120 of 200 workloads · 10 at work · 3 rolled back · about 12m left`.
+    /// `██████░░░░ 120 of 200 workloads · 10 running · 3 not done · about 12m left`.
     fn bar(&self, begun: &Begun) -> Line {
         let (all, over) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
         let full = (BAR * over).checked_div(all).unwrap_or(BAR);
@@ -93,19 +93,19 @@ impl Board {
         line
     }
 
-    /// From how long those took that are over.
+    /// Estimates the remaining time from the mean duration of finished workloads.
     fn time_left(&self, begun: &Begun) -> Option<SignedDuration> {
         let took = self.rows.iter().filter_map(Row::took).map(|took| took.as_secs()).collect::<Vec<_>>();
         let mean = took.iter().sum::<i64>() / i64::try_from(took.len()).ok().filter(|count| *count > 0)?;
         let waiting = self.rows.iter().filter(|row| row.since.is_none() && row.ended.is_none()).count();
         let at_work = self.rows.iter().filter(|row| row.is_at_work()).count();
-        // Those at work are half through, as far as anybody knows.
+        // Assume that running workloads are half done.
         let halves = i64::try_from(2 * waiting + at_work).ok()?;
         let turns = i64::try_from(2 * begun.parallel.min(self.rows.len())).ok()?;
         (halves > 0).then(|| SignedDuration::from_secs((mean * halves / turns).max(1)))
     }
 
-    /// Those that did not end well.
+    /// Workloads that ended with a non-zero exit code.
     fn bad(&self) -> impl DoubleEndedIterator<Item = (usize, &Outcome)> {
         self.rows.iter().enumerate().filter_map(|(index, row)| {
             let (_, outcome) = row.ended.as_ref()?;
@@ -154,7 +154,7 @@ impl Picture for Board {
         let room = height.saturating_sub(lines.len() + 1);
         let at_work = (0..self.rows.len()).filter(|index| self.rows[*index].is_at_work()).collect::<Vec<_>>();
         let bad = self.bad().collect::<Vec<_>>();
-        // What failed stays in sight, the newest last; those at work get the rest.
+        // Keep failures visible, newest last; running workloads get the remaining lines.
         let for_bad = bad.len().min((room / 3).max(room.saturating_sub(at_work.len())));
         let has_contexts = has_contexts(&begun.members);
         let names = at_work.iter().chain(bad.iter().map(|(index, _)| index));

@@ -1,4 +1,4 @@
-//! One JSON object a line. What a run says is told as `rollout` tells it, with its workload and context.
+//! Fleet events as JSON lines. Run events have the format of `rollout`, plus their workload and context.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! A fleet as text: the live board, a line for each change of a workload, JSON lines, and the table at the end.
+//! Fleet output: the live board, log lines, JSON lines and the summary table.
 
 mod board;
 mod json;
@@ -21,7 +21,7 @@ use super::{Both, Reporter, Streams, text};
 use crate::core::fleet::{Asks, Event, Member};
 use crate::core::resources::Key;
 
-/// The reporter for a mode. `columns`: how wide a line of the table may be.
+/// The reporter for an output mode.
 pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     let columns = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
     let stdout = Sink::new(streams.stdout);
@@ -68,7 +68,7 @@ pub fn more_or_less(sum: Asks) -> String {
     if changed.is_empty() { String::new() } else { format!(", requests {}", changed.join(", ")) }
 }
 
-/// The time of an event, for whoever writes lines.
+/// A log line with a timestamp.
 fn stamped(at: Timestamp, word: &str, sentence: &str) -> String {
     format!("{} {word:<8} {}\n", text::time(at), text::fit(sentence, 1000))
 }

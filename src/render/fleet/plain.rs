@@ -1,4 +1,4 @@
-//! A line for each change of a workload, for logs.
+//! Fleet log output: one line per workload state change.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,7 +15,7 @@ use crate::render::{Reporter, text, wording};
 pub struct Plain {
     to: Sink,
     members: Vec<Member>,
-    /// The steps of the run of each workload.
+    /// The number of steps in each workload's run.
     steps: Vec<usize>,
     /// The members that are waiting for their API server.
     disconnected: BTreeSet<usize>,
@@ -40,7 +40,7 @@ impl Plain {
         wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", wording::waiting_for(wait))))
     }
 
-    /// What a run says that is worth a line beside hundreds of others.
+    /// The log line for a run event, if it matters in a log shared by hundreds of workloads.
     fn of_run(&mut self, member: usize, event: &RunEvent) -> Option<(&'static str, String)> {
         match event {
             RunEvent::Started(started) => {

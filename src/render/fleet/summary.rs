@@ -1,4 +1,4 @@
-//! The last words: a row for each workload, those that need eyes last, and what all of it came to.
+//! The fleet summary: a row per workload with failures last, and the totals.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -29,12 +29,12 @@ const COLUMNS: &[Column] = &[
     Column::new("OUTCOME"),
 ];
 
-/// What a line gives up first where the terminal is narrow.
+/// The order in which columns are truncated on a narrow terminal.
 const CUTS: [(usize, Cut); 3] = [(4, Cut::End), (2, Cut::Middle), (0, Cut::Middle)];
 
 const PLANNED: &str = "planned";
 
-/// Reasons that are told one by one.
+/// Maximum reasons listed individually.
 const NAMED: usize = 20;
 
 pub struct Summary {
@@ -108,7 +108,7 @@ impl Summary {
     }
 }
 
-/// Where to go from here, and what for.
+/// Suggested next commands.
 fn next(total: &Total, has_contexts: bool) -> String {
     let first = |outcomes: &[&str]| total.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
     let on = |verb: &str, item: &Item| {
@@ -138,7 +138,7 @@ fn next(total: &Total, has_contexts: bool) -> String {
     text
 }
 
-/// `cpu 200m→100m`: a line of the table has little room.
+/// Abbreviates changes for the table: `cpu 200m→100m`.
 fn briefly(changes: &[String]) -> String {
     let brief = |change: &String| {
         let short = |text: String, key: Key| text.replace(key.path(), change::name(key));

@@ -1,4 +1,4 @@
-//! A fleet on paper: the board while it runs, the log, and the last words.
+//! Fleet output: the board, the log and the summary.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -32,7 +32,7 @@ fn bad() -> Outcome {
     Outcome::new(Exit::RolledBack, "rolled back", "pod web-1-x: at target but not ready after 5m")
 }
 
-/// `count` workloads: three are done, one of them badly, two are at work, the others wait.
+/// `count` workloads: three finished (one of them failed), two running, the rest pending.
 fn story(count: usize) -> Vec<(i64, Event)> {
     let begun = Begun { members: (0..count).map(member).collect(), parallel: 2, max_failed: MaxFailed::Percent(5) };
     let step = |member, step| {

@@ -1,5 +1,5 @@
-//! Where things stand in the pictures of a report. Across, everything is a share of the width, so that a picture fits a phone
-//! and its letters keep their size; down, it is pixels. Whole numbers only.
+//! Chart geometry for the report, in integers. Horizontal positions are percentages, so that charts fit a phone without
+//! scaling their text. Vertical positions are pixels.
 
 use jiff::Timestamp;
 
@@ -11,35 +11,35 @@ use crate::core::report::{Account, Signal};
 use crate::render::look_line;
 use crate::render::text::{age_at, plural};
 
-/// Tenths of a percent that are left free on each side: on a phone the numbers of the scale have to fit there.
+/// Side margin in tenths of a percent, wide enough for the axis labels on a phone.
 const MARGIN: i64 = 90;
 
-/// The values lie between these lines.
+/// Vertical bounds of the plot area.
 const TOP: i64 = 26;
 const BOTTOM: i64 = 186;
 
-/// A mark at a time and a value.
+/// A data point.
 pub struct Dot {
     pub x: String,
     pub y: i64,
 }
 
-/// What one evaluator saw over the run: the pods with the new values against those without.
+/// One evaluator's canary and control values over the run.
 pub struct Chart {
     pub title: String,
     pub about: String,
-    /// For who does not see the picture.
+    /// Alternative text for screen readers.
     pub text: String,
     pub grid: Vec<(i64, String)>,
     pub threshold: (i64, String),
     pub canary: Vec<Dot>,
     pub control: Vec<Dot>,
-    /// Lines between neighbours, `None` where a look had no value.
+    /// Segments between adjacent measurements that both have a value.
     pub canary_lines: Vec<[Dot; 2]>,
     pub control_lines: Vec<[Dot; 2]>,
     pub single: Vec<Dot>,
     pub blanks: Vec<String>,
-    /// There were pods to compare with.
+    /// Whether there was a control group.
     pub is_compared: bool,
     pub steps: Vec<(String, String)>,
     pub from: String,
@@ -47,7 +47,7 @@ pub struct Chart {
     pub rows: Vec<LookRow>,
 }
 
-/// The same in a table.
+/// One measurement as a table row.
 pub struct LookRow {
     pub time: String,
     pub step: String,
@@ -87,7 +87,7 @@ impl Scale {
     }
 }
 
-/// Tenths of a percent from the left.
+/// The x position in tenths of a percent.
 fn across(at: Timestamp, [from, to]: [Timestamp; 2], margin: i64) -> i64 {
     let whole = to.as_second() - from.as_second();
     if whole <= 0 {
@@ -146,7 +146,7 @@ impl Chart {
     }
 }
 
-/// The later end of the picture; on the same day, only its time.
+/// The label for the end of the time axis; omits the date if it is the same day.
 fn end(from: Timestamp, to: Timestamp) -> String {
     let day = |at: Timestamp| at.strftime("%Y-%m-%d").to_string();
     match to {
@@ -156,7 +156,7 @@ fn end(from: Timestamp, to: Timestamp) -> String {
     }
 }
 
-/// Where the looks of a step begin, as far as the labels do not touch.
+/// Labels at each step's first measurement, skipping those that would overlap.
 fn steps(signal: &Signal, account: &Account, from: Timestamp, to: Timestamp) -> Vec<(String, String)> {
     let (mut found, mut last, mut free) = (Vec::new(), None, i64::MIN);
     for (step, look) in &signal.looks {
@@ -175,7 +175,7 @@ fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
     dots.windows(2).filter_map(|pair| Some([copy(pair[0].as_ref()?), copy(pair[1].as_ref()?)])).collect()
 }
 
-/// The share of the pods that a step is about.
+/// The step's share of pods, as a label.
 pub fn share(account: &Account, step: usize) -> String {
     let shares = account.chapter.summary.started.policy.steps.shares();
     shares.get(step).map_or_else(|| (step + 1).to_string(), ToString::to_string)
@@ -213,7 +213,7 @@ fn text(signal: &Signal, title: &str) -> String {
     )
 }
 
-/// One step as a bar: while pods were changed, and while they were watched.
+/// One step as a timeline bar: resizing, then observing.
 pub struct Bar {
     pub label: String,
     pub y: i64,
@@ -226,10 +226,10 @@ pub struct Bar {
     pub passed: String,
 }
 
-/// Height that a bar takes with its label.
+/// Height of a bar including its label.
 const BAR: i64 = 40;
 
-/// The steps over the time of the run.
+/// The timeline of the run's steps.
 pub fn bars(account: &Account) -> Vec<Bar> {
     let run = &account.chapter.summary;
     let (from, to) = (run.at, account.until);

@@ -1,4 +1,4 @@
-//! Amounts for people who do not know millicores: cores, GiB, shares and money. Exact to the millicore; memory is rounded.
+//! Report amounts in cores, GiB, percent and money. CPU is exact to the millicore; memory is rounded.
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling, memory_headroom};
@@ -26,7 +26,7 @@ fn trimmed(number: &str) -> String {
     number.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// One resource over the pods of a report.
+/// The totals of one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Figure {
     pub name: &'static str,
@@ -36,7 +36,7 @@ pub struct Figure {
     pub difference: String,
     /// `−69 %`; empty where nothing changed.
     pub share: String,
-    /// Beyond what was before: millicores or bytes. What a table is sorted by.
+    /// The change in millicores or bytes, used as the sort key.
     pub beyond: i64,
 }
 
@@ -82,7 +82,7 @@ fn share(beyond: i64, before: u64) -> String {
     }
 }
 
-/// `41.25 EUR a month less`; `None` without a price, or where nothing that has one changed.
+/// `41.25 EUR less`; `None` without prices, or if no priced resource is requested.
 pub fn money(prices: Option<&Prices>, change: &Change) -> Option<String> {
     let prices = prices?;
     let saved = prices.saved(change)?;
@@ -94,7 +94,7 @@ pub fn money(prices: Option<&Prices>, change: &Change) -> Option<String> {
     })
 }
 
-/// `CPU request`, as it is said to people.
+/// A display name such as `CPU request`.
 pub const fn setting(key: Key) -> &'static str {
     match key {
         Key::RequestsCpu => "CPU request",
@@ -104,7 +104,7 @@ pub const fn setting(key: Key) -> &'static str {
     }
 }
 
-/// What an evaluator measures, in a title and a sentence.
+/// An evaluator's title and description.
 pub fn meaning(evaluator: &str) -> Option<(&'static str, &'static str)> {
     Some(match evaluator {
         cpu_throttling::NAME => ("CPU throttling", "How much of the time the CPU limit held the pods back."),
@@ -114,7 +114,7 @@ pub fn meaning(evaluator: &str) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// A value of this evaluator: a share of something is shown in percent.
+/// Formats an evaluator's value. Ratios are shown in percent.
 pub fn reading(evaluator: &str, value: Decimal) -> String {
     if meaning(evaluator).is_none() {
         return format!("{value:.2}");

@@ -1,4 +1,4 @@
-//! A report as JSON. Amounts are whole numbers, so that programs can add them up: millicores and bytes.
+//! The JSON report. Amounts are integers in millicores and bytes, so that they can be summed.
 
 use serde_json::{Value, json};
 
@@ -84,7 +84,7 @@ fn account(account: &Account, report: &Report) -> Value {
     })
 }
 
-/// `null` where the record keeps no single pods.
+/// `null` if the record has no per-pod data.
 fn pods(account: &Account) -> Value {
     let Pods::Listed(rows) = &account.pods else { return Value::Null };
     let values = |of: &[Option<u64>]| {

@@ -1,6 +1,6 @@
-//! A report as markdown for a pull request: the same sentences and numbers, without pictures.
+//! The Markdown report, for pull requests: the same text and numbers, without charts.
 //!
-//! What came from the cluster stands between backticks, where no markup, mention or link is obeyed.
+//! Text from the cluster goes into code spans, where markup, mentions and links are inert.
 
 use std::fmt::Write as _;
 
@@ -147,7 +147,7 @@ fn pods(out: &mut String, section: &Section) {
     out.push_str("</details>\n\n");
 }
 
-/// A sentence, and the command that goes with it.
+/// Writes a sentence and its optional command.
 fn say(out: &mut String, sentence: &str, command: Option<&str>) {
     let _ = writeln!(out, "{sentence}\n");
     if let Some(command) = command {
@@ -161,7 +161,7 @@ fn table<R: AsRef<[String]>>(out: &mut String, heads: &[&str], rows: impl Iterat
         return;
     }
     let line = |cells: &[String]| {
-        // A bar ends a cell, also between backticks.
+        // A pipe ends a table cell even inside a code span.
         let cells = cells.iter().map(|cell| cell.trim().replace('|', "\\|"));
         format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
     };
@@ -173,7 +173,7 @@ fn table<R: AsRef<[String]>>(out: &mut String, heads: &[&str], rows: impl Iterat
     out.push('\n');
 }
 
-/// A text between more backticks than it has itself.
+/// A code span whose fence is longer than any run of backticks in the text.
 fn code(text: &str) -> String {
     let text = plain(text);
     let most = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);

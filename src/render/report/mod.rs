@@ -1,7 +1,6 @@
-//! A report as a page, as markdown and as JSON. The page is one file: nothing in it is loaded from anywhere, and its
-//! Content-Security-Policy forbids that.
+//! Reports as HTML, Markdown and JSON. The HTML page is self-contained, which its Content-Security-Policy enforces.
 //!
-//! What may not happen here: sums and judgements (`core/report/`).
+//! Totals and conclusions are computed in `core/report/`.
 
 mod chart;
 mod figures;
@@ -41,7 +40,7 @@ struct Page<'a> {
     context: Option<String>,
     title: String,
     summary: String,
-    /// The one that was asked for.
+    /// Set if the report is about a single workload.
     only: Option<&'a Section>,
     sections: &'a [Section],
     heads: Vec<(&'static str, bool)>,
@@ -55,7 +54,7 @@ struct Page<'a> {
     unread: Vec<String>,
 }
 
-/// The page.
+/// Renders the HTML report.
 pub fn html(report: &Report) -> Result<String, askama::Error> {
     let words = Words { quote: plain };
     let accounts = report.accounts.iter().enumerate();
@@ -87,7 +86,8 @@ pub fn html(report: &Report) -> Result<String, askama::Error> {
     .render()
 }
 
-/// Only the styles and the script of this file: nothing is loaded, and a text that got in as markup does nothing.
+/// The Content-Security-Policy. It allows only the inline style and script, so nothing loads and injected markup is
+/// inert.
 fn policy() -> String {
     let hash = |text: &str| BASE64_STANDARD.encode(Sha256::digest(text.as_bytes()));
     format!(
@@ -97,12 +97,12 @@ fn policy() -> String {
     )
 }
 
-/// None where no workload has new values.
+/// The totals; empty if no workload has new values.
 fn figures(totals: &Totals) -> Vec<Figure> {
     if totals.changed == 0 { Vec::new() } else { vec![Figure::cpu(&totals.change), Figure::memory(&totals.change)] }
 }
 
-/// What has to be known to read the sums.
+/// Notes that explain the totals.
 fn notes(report: &Report, totals: &Totals) -> Vec<String> {
     let mut notes = Vec::new();
     if totals.changed > 0 {

@@ -1,4 +1,4 @@
-//! One run as the templates want it: texts and rows, nothing to decide any more.
+//! The view model of one run: ready-made text and rows for the report templates.
 
 use jiff::Timestamp;
 
@@ -27,7 +27,7 @@ pub struct Section {
     pub pods: usize,
     pub figures: Vec<Figure>,
     pub money: Option<String>,
-    /// Millionths that are paid beyond what was before: what a table is sorted by.
+    /// The cost change in millionths, used as the sort key.
     pub paid: i64,
     /// Why there are no figures.
     pub unknown: Option<String>,
@@ -44,7 +44,7 @@ pub struct Section {
     pub others: Vec<Other>,
 }
 
-/// One value that the run was to bring.
+/// One target value of the run.
 pub struct ValueRow {
     pub container: String,
     pub setting: &'static str,
@@ -52,11 +52,11 @@ pub struct ValueRow {
     pub after: String,
 }
 
-/// What a container had used before the run.
+/// A container's usage history before the run.
 pub struct Past {
     pub title: String,
     pub sentences: Vec<String>,
-    /// Charts of letters.
+    /// Text charts.
     pub picture: String,
 }
 
@@ -65,7 +65,7 @@ pub struct Row {
     pub name: String,
     pub step: String,
     pub note: &'static str,
-    /// Each with its name.
+    /// Pairs of setting name and value.
     pub values: Vec<(String, String)>,
     pub restarts: String,
 }
@@ -119,7 +119,7 @@ impl Section {
         .with_steps_of(run.started.policy.steps.shares().len())
     }
 
-    /// Says how many steps there would have been, where not all were begun.
+    /// Adds the total number of steps if not all were started.
     fn with_steps_of(mut self, all: usize) -> Self {
         if self.bars.len() < all {
             self.facts.push(("Steps", format!("{} of {all} were begun", self.bars.len())));
@@ -154,7 +154,7 @@ fn resume(account: &Account) -> Option<Advice> {
     Some(("It can go on from where it stands:".to_owned(), Some(plain(command))))
 }
 
-/// What stands where there is no sum.
+/// The text shown in place of totals.
 fn unknown(effect: &Effect) -> Option<String> {
     match effect {
         Effect::Changed(_) => None,

@@ -1,4 +1,4 @@
-//! What a report says of known runs, and what hostile text does in it: nothing.
+//! Report output for known runs, and the escaping of untrusted text.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::core::status::Operator;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 use crate::render::pictures::{self, Scribe};
 
-/// Markup, a mention, a link, code, and what a terminal obeys.
+/// Markup, a mention, a link, code and terminal control characters.
 const BAD: &str =
     "<script>alert(1)</script>\"><img src=x onerror=alert(1)>' @all [a](http://evil.example) `x` |\n\u{1b}[2J\u{202e}";
 
@@ -48,7 +48,7 @@ fn look(evaluator: &str, name: &str, percent: u32, after: u64) -> Look {
     }
 }
 
-/// A container that was once above its new limit.
+/// A container that once exceeded its new limit.
 fn used_before(text: &str) -> Found {
     let found = serde_json::json!({
         "container": text, "span": "7d", "covered": "7d", "samples": 2016, "aboveRequest": 0, "aboveLimit": null,
@@ -62,7 +62,7 @@ fn used_before(text: &str) -> Found {
     serde_json::from_value(found).unwrap()
 }
 
-/// Two steps, the first with two looks; names and messages say `text`.
+/// Two steps, the first with two measurements. Names and messages are `text`.
 fn story(text: &str, evaluator: &str) -> Scribe {
     let (mut scribe, mut pods) = (Scribe::new(), pictures::pods(11));
     pods[0].name = text.into();
@@ -113,21 +113,21 @@ fn hostile_text_is_no_markup() {
         let page = html(&report).unwrap();
         assert_eq!((page.matches("<script").count(), page.matches("<img").count()), (1, 0), "{:?}", report.place);
         assert!(page.contains("&#60;script&#62;alert(1)"), "the text itself is shown");
-        // Nothing that could end an attribute: what is put into one has its quotes escaped.
+        // Quotes are escaped, so the text cannot close an attribute.
         assert!(!page.contains("\"><img") && !page.contains("onerror=alert(1)>"));
         let bad = page.chars().find(|c| c.is_control() && *c != '\n' || *c == '\u{202e}');
         assert_eq!(bad, None);
     }
 }
 
-/// Between backticks nothing is obeyed. What is left without them has nothing of the hostile text.
+/// The untrusted text must appear only inside code spans and blocks.
 #[test]
 fn hostile_text_is_code_in_markdown() {
     for report in hostile() {
         let text = markdown(&report);
         let fence = "``";
         assert_eq!(text.matches(fence).count() % 2, 0);
-        // Commands are code, too: they are indented.
+        // Commands are indented code blocks.
         let outside =
             text.lines().filter(|line| !line.starts_with("    ")).flat_map(|line| line.split(fence).step_by(2));
         let outside = outside.collect::<String>();
@@ -147,7 +147,7 @@ fn the_page_loads_nothing() {
         }
         let links = page.match_indices("href=\"").map(|(at, word)| &page[at + word.len()..]);
         assert!(links.into_iter().all(|target| target.starts_with('#')));
-        // The policy allows exactly the style and the script that are there.
+        // The CSP allows exactly the inline style and script.
         for (tag, directive) in [("style", "style-src"), ("script", "script-src")] {
             let (_, rest) = page.split_once(&format!("<{tag}>")).unwrap();
             let (text, _) = rest.split_once(&format!("</{tag}>")).unwrap();

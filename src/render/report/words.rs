@@ -1,5 +1,5 @@
-//! The sentences of a report, for HTML and markdown alike. Text from the cluster goes through `quote`, which makes it
-//! harmless for the one or the other.
+//! Report text shared by HTML and Markdown. Text from the cluster passes through `quote`, which sanitizes it for the
+//! format.
 
 use jiff::Timestamp;
 
@@ -12,10 +12,10 @@ use crate::core::rollout::cause::Cause;
 use crate::core::rollout::outcome::Ending;
 use crate::render::text::{self, plural};
 
-/// A sentence, and the command that goes with it.
+/// A sentence and its optional command.
 pub type Advice = (String, Option<String>);
 
-/// How names and messages are written.
+/// Builds report text with a format-specific sanitizer.
 #[derive(Clone, Copy)]
 pub struct Words {
     pub quote: fn(&str) -> String,
@@ -26,7 +26,7 @@ pub fn minute(at: Timestamp) -> String {
     at.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
-/// A word and a symbol for how a run stands.
+/// The symbol and label for a run's state.
 pub const fn standing(standing: Standing) -> (&'static str, &'static str) {
     match standing {
         Standing::Done => ("✔", "Done"),
@@ -39,7 +39,7 @@ pub const fn standing(standing: Standing) -> (&'static str, &'static str) {
     }
 }
 
-/// `2 cores of CPU instead of 6.4 cores, and …`; `None`: they ask for the same.
+/// `2 cores of CPU instead of 6.4 cores, and …`; `None` if the requests are unchanged.
 fn asks(change: &Change) -> Option<String> {
     let parts = [figures::Figure::cpu(change), figures::Figure::memory(change)]
         .into_iter()
@@ -58,7 +58,7 @@ impl Words {
         (self.quote)(&account.workload.name)
     }
 
-    /// What came of one run, in a sentence or two that need no other words of ours.
+    /// A run's outcome in one or two sentences, without kapr-specific terms.
     pub fn outcome(self, account: &Account) -> String {
         let (name, run) = (self.name(account), &account.chapter.summary);
         let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
@@ -107,7 +107,7 @@ impl Words {
         }
     }
 
-    /// Why it was undone, in the words of the record.
+    /// The recorded cause of the rollback.
     pub fn cause(self, account: &Account) -> Option<String> {
         account.chapter.cause().map(|cause| (self.quote)(&cause.to_string()))
     }
@@ -123,7 +123,7 @@ impl Words {
         }
     }
 
-    /// What came of all of them.
+    /// The summary of the whole report.
     pub fn summary(self, report: &Report) -> String {
         if let (Place::Workload, [one]) = (&report.place, &report.accounts[..]) {
             return self.outcome(one);
@@ -181,7 +181,7 @@ impl Words {
         }
     }
 
-    /// Whether new pods get the values, and the command that makes it so.
+    /// Whether new pods get the values, and the command that persists them.
     pub fn lasting(self, lasting: &Lasting) -> Option<Advice> {
         match lasting {
             Lasting::NotAsked => None,
@@ -214,7 +214,7 @@ impl Words {
         values.iter().map(one).collect::<Vec<_>>().join("; ")
     }
 
-    /// A few names, and how many more there are.
+    /// The first few names, and a count of the rest.
     fn some<'a>(self, names: impl ExactSizeIterator<Item = &'a str>) -> String {
         let all = names.len();
         let named = names.take(NAMED).map(self.quote).collect::<Vec<_>>().join(", ");
@@ -222,7 +222,7 @@ impl Words {
     }
 }
 
-/// Why a workload is in no sum.
+/// Why a workload is excluded from the totals.
 pub fn reason(why: Unknown) -> String {
     match why {
         Unknown::NotOver => "not over yet".to_owned(),
@@ -249,7 +249,7 @@ pub fn undo(undo: &Undo) -> Advice {
     }
 }
 
-/// What the money is counted from.
+/// The note on the prices used.
 pub fn priced(prices: &Prices) -> String {
     let one = |price: Option<_>, what| price.map(|price| format!("{price} {} for {what}", prices.currency));
     let both = [one(prices.cpu, "a core"), one(prices.memory, "a GiB of memory")];
@@ -259,13 +259,13 @@ pub fn priced(prices: &Prices) -> String {
     )
 }
 
-/// What a complete rollback means.
+/// The sentence for a complete rollback.
 const BACK: &str = "Every pod that it had reached has its old values again.";
 
-/// Pods that a sentence names.
+/// Maximum pods listed in a sentence.
 const NAMED: usize = 5;
 
-/// What pods had: `250m`, or each value with the number of pods.
+/// The previous value: `250m`, or each distinct value with its pod count.
 pub fn before(wanted: &Wanted) -> String {
     let show = |value: Option<u64>| value.map_or_else(|| "none".to_owned(), |value| wanted.key.show(value));
     match &wanted.before[..] {
@@ -300,7 +300,7 @@ fn sentence(parts: &[String]) -> String {
     }
 }
 
-/// For HTML: harmless for a terminal, too, and escaped by the template.
+/// Strips terminal control characters. The template does the HTML escaping.
 pub fn plain(text: &str) -> String {
     text::clean(text).into_owned()
 }

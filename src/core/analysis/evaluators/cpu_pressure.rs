@@ -1,7 +1,7 @@
 //! `cpu-pressure`: the share of the time in which some task of the container waited for CPU (PSI "some").
 //!
-//! Exists without a CPU limit, and sees contention that a request which is too low lets happen; a noisy neighbour moves
-//! it too, so it is only ever compared. Kernels and kubelets without PSI, and stores that do not keep it, have no series.
+//! Works without a CPU limit and detects contention caused by a low request. A noisy neighbor raises it too, so it is
+//! compared with the control group. There are no series if the kernel or kubelet lacks PSI, or the metric is dropped.
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, Rules};

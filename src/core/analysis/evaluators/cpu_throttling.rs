@@ -1,7 +1,7 @@
-//! `cpu-throttling`: in which share of the periods in which a container worked did its CPU limit hold it back.
+//! `cpu-throttling`: the share of a container's active CFS periods in which it was throttled.
 //!
-//! Two counters of the kernel, `nr_periods` and `nr_throttled`, which exist only where there is a CPU limit. Periods
-//! count active time, not wall time: an idle container has few.
+//! Based on the kernel counters `nr_periods` and `nr_throttled`, which exist only with a CPU limit. Periods count
+//! active time, not wall time, so an idle container has few.
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, Rules};
@@ -17,10 +17,10 @@ const PERIODS: &str = "container_cpu_cfs_periods_total";
 const THROTTLED: &str = "container_cpu_cfs_throttled_periods_total";
 const USAGE: &str = "container_cpu_usage_seconds_total";
 
-/// Ten seconds of work at the kernel's 100 ms: below that a single busy moment is a large share.
+/// Ten seconds of work at 100 ms per period. With fewer, a single burst dominates the ratio.
 const MIN_PERIODS: u64 = 100;
 
-/// Millicores. A container whose periods stand still while it uses more than this is not idle: its counters are frozen.
+/// Millicores. If usage is above this and the period counters do not advance, they are frozen rather than idle.
 const IDLE_USAGE: u64 = 5;
 
 struct CpuThrottling {
@@ -81,13 +81,13 @@ impl Evaluator for CpuThrottling {
         if periods.trace.refreshes < MIN_REFRESHES {
             return frozen(window);
         }
-        // Two counters that are read one after the other can differ by a period.
+        // The counters are not read atomically and can differ by one period.
         let value = Decimal::ratio(part, whole).unwrap_or_default().min(Decimal::ONE);
         State::Measured(Measured { value, part, whole, usage, limit, samples: periods.trace.samples })
     }
 }
 
-/// Counters that stood still for most of the window.
+/// The state for counters that did not advance for most of the window.
 fn frozen(window: &Window) -> State {
     State::Stale { seconds: window.lookback.as_secs() }
 }

@@ -1,7 +1,7 @@
-//! `memory-headroom`: the greatest working set in the window as a share of the memory limit that the runtime has.
+//! `memory-headroom`: the peak working set in the window as a share of the container's actual memory limit.
 //!
-//! The working set includes active page cache, so a value near the limit is a warning of an out-of-memory kill, not the
-//! kill itself: that one comes from pod status. A killed child whose container lives on shows only in a metric.
+//! The working set includes active page cache, so a high value only warns of an OOM kill; kills themselves come from
+//! pod status. An OOM-killed child process whose container survives shows only in a metric.
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, Rules};
@@ -17,7 +17,7 @@ pub const NAME: &str = "memory-headroom";
 const WORKING_SET: &str = "container_memory_working_set_bytes";
 const OOM_EVENTS: &str = "container_oom_events_total";
 
-/// Above this share of the limit the next burst is an out-of-memory kill.
+/// Above this share of the limit, the next burst risks an OOM kill.
 const THRESHOLD: Decimal = Decimal::percent(95);
 
 struct MemoryHeadroom {

@@ -1,4 +1,4 @@
-//! The evaluators, one file each. What they have in common is in `evaluator.rs`; none knows another.
+//! The built-in evaluators, one independent file each.
 
 pub mod cpu_pressure;
 pub mod cpu_throttling;

@@ -1,7 +1,7 @@
-//! `promql`: the operator's own query with the operator's own threshold.
+//! `promql`: a user-defined query and threshold.
 //!
-//! A vector with a `pod` label gives each pod its value. A scalar, or a vector of one element without that label, is
-//! about the workload as a whole and stands for every canary pod.
+//! A vector with a `pod` label gives per-pod values. A scalar, or a one-element vector without that label, applies to
+//! every canary pod.
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, Rules};
@@ -18,7 +18,7 @@ struct Promql {
     rules: Rules,
 }
 
-/// One evaluator for each line: a query with `above` and `below` is two.
+/// One evaluator per bound: a query with both `above` and `below` yields two.
 pub fn make(policy: &AnalysisPolicy, chosen: &Chosen) -> Vec<Box<dyn Evaluator>> {
     let mut all: Vec<Box<dyn Evaluator>> = Vec::new();
     for check in &policy.promql {

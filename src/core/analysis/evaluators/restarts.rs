@@ -1,4 +1,4 @@
-//! `restarts`: how often a container was restarted beyond what its resizes explain. From pod status; nothing is asked.
+//! `restarts`: container restarts that resizes do not account for. Reads pod status and sends no query.
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, Rules};
@@ -16,7 +16,7 @@ struct Restarts {
 
 pub fn make(policy: &AnalysisPolicy, chosen: &Chosen) -> Vec<Box<dyn Evaluator>> {
     let threshold = chosen.threshold.unwrap_or(Decimal::ZERO);
-    // A restart is a fact, not a measurement: there is no noise that a second look would rule out.
+    // Restart counts have no noise, so one measurement is enough.
     let rules = Rules { least: Some(Decimal::ZERO), looks: 1, ..Rules::absolute(threshold, policy) };
     vec![Box::new(Restarts { rules })]
 }

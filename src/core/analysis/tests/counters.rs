@@ -1,4 +1,4 @@
-//! From raw counters to states: the cases in which an answer looks like something else than it is.
+//! Sample states from raw counters, including misleading query results.
 
 use rstest::rstest;
 
@@ -12,7 +12,7 @@ fn row_5_and_the_plain_case() {
     let State::Measured(measured) = measured else { panic!("{measured:?}") };
     assert_eq!((measured.value, measured.part, measured.whole), (Decimal::percent(30), 300, 1000));
     assert_eq!((measured.limit, measured.samples), (Some(100), 20));
-    // Three active periods: not a share, but one of them was throttled.
+    // Three active periods are too few for a ratio.
     assert_eq!(state_of(&answer([counted(NAME, 0.0, 3.0)]), |_| {}), State::Idle);
     assert_eq!(state_of(&answer([counted(NAME, 1.0, 3.0)]), |_| {}), State::TooFewPeriods { periods: 3 });
     assert_eq!(state_of(&answer([counted(NAME, 0.0, 99.0)]), |_| {}), State::Idle);
@@ -22,7 +22,7 @@ fn row_5_and_the_plain_case() {
 fn row_1_2_and_59_without_a_limit_the_question_makes_no_sense() {
     let none = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::None;
     assert_eq!(state_of(&Answer::default(), none), State::NotApplicable);
-    // A limit of the pod as a whole is one, and its series say how much it held back.
+    // A pod-level limit also throttles, and has series.
     let of_pod = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::OfThePod;
     assert!(matches!(state_of(&answer([counted(NAME, 0.0, 1000.0)]), of_pod), State::Measured(_)));
 }
@@ -39,7 +39,7 @@ fn row_6_7_8_and_9_what_is_not_there() {
 fn row_20_and_21_a_pod_that_is_gone_is_gone_whatever_lingers() {
     let lingering = answer([counted(NAME, 900.0, 1000.0)]);
     assert_eq!(state_of(&lingering, |pod| pod.gone = true), State::Gone);
-    // The same name, another pod: its cgroup says so.
+    // The cgroup path shows that this is another pod of the same name.
     let mut other = counted(NAME, 900.0, 1000.0);
     for series in &mut other {
         series.labels.id = "/kubepods/burstable/pod0b1d2c3e-1111-2222-3333-444455556666/aa".into();
@@ -51,14 +51,14 @@ fn row_20_and_21_a_pod_that_is_gone_is_gone_whatever_lingers() {
 #[test]
 fn row_17_and_restarts_of_every_kind() {
     let clean = || answer([counted(NAME, 0.0, 1000.0)]);
-    // By status: the container was started inside the window, or a little before.
+    // From pod status: the container started during or shortly before the window.
     let started =
         |second| move |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().started = Some(at(second));
     assert!(matches!(state_of(&clean(), started(END - 330)), State::Measured(_)));
     assert_eq!(state_of(&clean(), started(END - 329)), State::Restarted);
     let stopped = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().running = false;
     assert_eq!(state_of(&clean(), stopped), State::Restarted);
-    // By the counters: they began again, or there are two lives.
+    // From the counters: a reset, or two container instances.
     let points = || (END - 285..=END).step_by(15).map(|second| (second, float((second - END + 285) % 150)));
     let reset = answer([vec![scraped(PERIODS, NAME, points()), scraped(THROTTLED, NAME, points())]]);
     assert_eq!(state_of(&reset, |_| {}), State::Restarted);
@@ -100,7 +100,7 @@ fn gaps(#[case] from: i64, #[case] to: i64, #[case] want: State) {
 
 #[test]
 fn times_of_the_kubelet_give_few_points_and_are_enough() {
-    // honor_timestamps: one point for each reading by the kubelet, 20 s apart, the newest 25 s old.
+    // With honor_timestamps: one point per kubelet refresh, 20 s apart, the newest 25 s old.
     let points = |most: f64| move |i: i64| (END - 25 - i * 20, most - float(i) * most / 13.0);
     let series = |metric: &str, most: f64| scraped(metric, NAME, (0..14).rev().map(points(most)));
     let honoured = answer([vec![series(PERIODS, 1000.0), series(THROTTLED, 500.0)]]);
@@ -116,7 +116,7 @@ fn row_34_counters_that_stand_still_are_not_idle_when_the_cpu_is_in_use() {
     assert_eq!(state_of(&idle, |_| {}), State::Idle);
     let frozen = answer([vec![still(PERIODS), still(THROTTLED), usage(60.0)]]);
     assert!(matches!(state_of(&frozen, |_| {}), State::Stale { .. }));
-    // Read once in the whole window: most of it is not known.
+    // A single refresh leaves most of the window unknown.
     let once = |metric: &str, most| {
         scraped(
             metric,

@@ -1,4 +1,4 @@
-//! The interval rule against brute force: a Pass or a Fail is one only if no value of the unknown pods could change it.
+//! Verdicts checked against brute force: no value of the unknown pods may change a Pass or Fail.
 
 use proptest::prelude::*;
 
@@ -18,7 +18,7 @@ const fn percentage(percent: u8) -> Rule {
     Rule { aggregation: Aggregation::PercentageOfPods, percent }
 }
 
-/// What a careful person computes from values that are all known: whether it fails.
+/// Reference implementation: whether fully known values fail.
 fn by_hand(rule: Rule, threshold: Decimal, values: &[Decimal]) -> bool {
     let above = values.iter().filter(|value| **value > threshold).count();
     match rule.aggregation {
@@ -56,7 +56,7 @@ proptest! {
         match got {
             Verdict::Pass => prop_assert!(fails.iter().all(|fails| !fails)),
             Verdict::Fail => prop_assert!(fails.iter().all(|fails| *fails)),
-            // Honest in the other direction too: both ends are possible, or too little is known to pass.
+            // Conversely, inconclusive requires that both outcomes are possible or that too little is known.
             Verdict::Inconclusive { why: Why::Unknown { .. } } => {
                 prop_assert!(known.is_empty() || fails.contains(&true) && fails.contains(&false));
             }
@@ -89,7 +89,6 @@ fn row_53_a_percentage_of_one_pod_is_any_pod() {
     assert_eq!(judged(percentage(20), &absolute(), &canary(&[value(90)])), Verdict::Fail);
 }
 
-/// The rows that were laid before a careful operator.
 #[test]
 fn verdicts_of_real_answers() {
     let why = |verdict| match verdict {
@@ -100,7 +99,7 @@ fn verdicts_of_real_answers() {
     assert_eq!(judged(ANY, &absolute(), &mixed), Verdict::Fail);
     assert_eq!(judged(percentage(50), &absolute(), &mixed), Verdict::Pass);
     assert_eq!(judged(AVERAGE, &absolute(), &mixed), Verdict::Pass);
-    // One idle pod more would have hidden it; without it the mean is above.
+    // Counting the idle pods would bring the mean below the threshold.
     let idle = canary(&[value(51), value(0), State::Idle, State::Idle]);
     assert_eq!(judged(AVERAGE, &absolute(), &idle), Verdict::Fail);
 
@@ -125,7 +124,7 @@ fn row_23_and_idle_and_inapplicable_groups() {
     assert_eq!(judged(ANY, &absolute(), &canary(&[State::Gone])), Verdict::Inconclusive { why: Why::NothingLeft });
     assert_eq!(judged(ANY, &absolute(), &[]), Verdict::Inconclusive { why: Why::NothingLeft });
     assert_eq!(judged(ANY, &absolute(), &canary(&[State::NotApplicable, State::Gone])), Verdict::Skipped);
-    // Half of the pods of a percentage must have had work to do.
+    // `PercentageOfPods` requires load on half of the pods.
     let lazy = canary(&[value(0), State::Idle, State::Idle]);
     assert_eq!(
         judged(percentage(50), &absolute(), &lazy),

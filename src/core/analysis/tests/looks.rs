@@ -1,4 +1,4 @@
-//! From looks to a decision.
+//! The analysis state machine.
 
 use rstest::rstest;
 
@@ -31,7 +31,7 @@ impl Stage {
         self.state.next(&self.policy, &self.evaluators, &server, &self.gate, at(second))
     }
 
-    /// One round at this second in which every evaluator that is asked says the same.
+    /// Runs one round at this second in which every queried evaluator has the same outcome.
     fn round(&mut self, second: i64, outcome: &Outcome) {
         let Next::Ask(asked) = self.next(second) else { panic!("{:?}", self.next(second)) };
         let looks = asked.iter().map(|place| look(&*self.evaluators[*place], second, outcome.clone()));
@@ -124,14 +124,14 @@ fn row_35_errors_are_retried_with_longer_waits_and_then_held() {
         let (until, why) = stage.waits_until(second + 1);
         assert_eq!(until, second + wait);
         assert!(matches!(why, Waiting::Retry { .. }));
-        // The repeat of a doubtful look is never sooner than the interval; a retry may have to wait for it.
+        // A retry also waits for the scrape interval.
         second = (second + wait).max(second + 15);
     }
     stage.round(second, &error());
     assert_eq!(stage.state.errors, MAX_ERRORS);
     let Decision::Inconclusive { why, action, .. } = stage.decides(second) else { panic!("not held") };
     assert_eq!((why.as_str(), action), ("could not ask 4 times in a row: cannot be reached", OnInconclusive::Hold));
-    // Nothing of it is in the record but the first.
+    // Only the first error is recorded.
     assert_eq!(stage.state.looks.len(), 1);
 }
 
@@ -218,7 +218,7 @@ fn resume_keeps_what_was_seen_and_gives_new_time() {
     let mut stage = stage();
     stage.round(OPENS, &judged(Verdict::Fail));
     stage.state.resumed(at(OPENS + 5000));
-    // The first fail counts: the second look is long due.
+    // The first failure still counts, so the second measurement is overdue.
     assert_eq!(stage.next(OPENS + 5000), Next::Ask(vec![0]));
     stage.round(OPENS + 5000, &judged(Verdict::Fail));
     assert!(matches!(stage.decides(OPENS + 5000), Decision::Fail { .. }));
@@ -279,7 +279,7 @@ fn a_value_that_nothing_can_be_held_against_is_not_asked_about_until_it_falls() 
     let (until, why) = stage.waits_until(OPENS + 20);
     assert_eq!(until, OPENS + W, "the next window does not overlap");
     assert!(matches!(why, Waiting::AnotherLook { .. }), "{why:?}");
-    // One that is not known for want of data is asked about again soon.
+    // Missing data is retried sooner.
     let mut stage = self::stage();
     stage.round(OPENS, &unsure());
     assert_eq!(stage.waits_until(OPENS + 1).0, OPENS + 15);

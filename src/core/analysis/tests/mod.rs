@@ -1,5 +1,4 @@
-//! Tests of the analysis as a whole, by subject. `row_N` in a name is a row of the table of edge cases that the design
-//! was made from.
+//! Analysis tests by subject, and their shared builders.
 
 mod counters;
 mod interval;
@@ -22,7 +21,7 @@ use super::window::Window;
 use crate::core::pod::PodUid;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// E of most tests, in seconds.
+/// The end of the window in most tests, in seconds.
 const END: i64 = 10_000;
 
 fn at(second: i64) -> Timestamp {
@@ -118,7 +117,7 @@ fn value(hundredths: u32) -> State {
     State::Measured(Measured::plain(Decimal::percent(hundredths), 20))
 }
 
-/// A measured ratio with CPU in use and limit, millicores.
+/// A measured ratio with CPU usage and limit in millicores.
 fn used(hundredths: u32, usage: u64, limit: u64) -> State {
     let plain = Measured::plain(Decimal::percent(hundredths), 20);
     State::Measured(Measured { usage: Some(usage), limit: Some(limit), ..plain })
@@ -140,7 +139,7 @@ fn rules() -> Rules {
     throttling().rules()
 }
 
-/// The rule of the threshold alone.
+/// Rules with only a threshold.
 fn absolute() -> Rules {
     Rules { margin: None, saturates: false, ..rules() }
 }

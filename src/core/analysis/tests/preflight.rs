@@ -1,4 +1,4 @@
-//! What is refused before anything is changed.
+//! Preflight checks of the metrics server.
 
 use rstest::rstest;
 
@@ -44,7 +44,7 @@ fn of_pods_without_a_limit_no_counter_is_expected() {
     let found = asked(vec![bare("web-0"), bare("web-1")], vec![used()]).unwrap();
     assert_eq!(found.server.interval, Duration::from_secs(15));
     assert_eq!(found.warnings, ["cpu-throttling applies to none of the 2 pods as they are now"]);
-    // Some have one: the others are not missed.
+    // Pods without a limit are not reported as missing.
     let found = asked(vec![bare("web-0"), pod("web-1", Group::Canary)], counted("web-1", 0.0, 100.0)).unwrap();
     assert_eq!((found.server.interval, found.warnings), (Duration::from_secs(15), Vec::new()));
 }

@@ -1,4 +1,4 @@
-//! Held against the control group and the own past.
+//! Comparison with the control group and the baseline.
 
 use super::*;
 use crate::core::analysis::compare::{Comparison, Evidence};
@@ -8,7 +8,7 @@ use crate::core::analysis::verdict::{Rule, Verdict, Why, verdict};
 const ANY: Rule = Rule { aggregation: Aggregation::AnyPod, percent: 0 };
 const AVERAGE: Rule = Rule { aggregation: Aggregation::Average, percent: 0 };
 
-/// Canary and control, now and (where given) before.
+/// Judges canary and control states, with an optional baseline.
 fn judge(rule: Rule, now: [&[State]; 2], past: Option<[&[State]; 2]>) -> Verdict {
     let both = |[a, b]: [&[State]; 2]| [canary(a), control(b)].concat();
     let (now, past) = (both(now), past.map(both).unwrap_or_default());
@@ -29,7 +29,7 @@ fn above_the_threshold_and_above_the_control_group() {
     assert_eq!(judge(ANY, [&[value(35)], &[value(20), value(22)]], None), Verdict::Pass);
     // 0.20 is far above the others and below the threshold.
     assert_eq!(judge(ANY, [&[value(20)], &[value(0), value(0)]], None), Verdict::Pass);
-    // The margin of an average is 0.10, as a policy of that aggregation says; here it is that of AnyPod.
+    // These rules use the AnyPod margin; an Average policy would use 0.10.
     assert_eq!(judge(AVERAGE, [&[value(60), value(50)], &[value(20)]], None), Verdict::Fail);
 }
 
@@ -37,16 +37,16 @@ fn above_the_threshold_and_above_the_control_group() {
 fn row_48_a_workload_that_was_throttled_before_and_stays_the_same_passes() {
     let same: [&[State]; 2] = [&[value(41)], &[value(40), value(42)]];
     assert_eq!(judge(ANY, same, Some(same)), Verdict::Pass);
-    // This pod always was busier than the others: the change did nothing to it.
+    // This pod was always busier than the others.
     let busy: [&[State]; 2] = [&[value(50)], &[value(20), value(20)]];
     assert_eq!(judge(ANY, busy, Some(busy)), Verdict::Pass);
-    // Without its past it would fail.
+    // Without its baseline it fails.
     assert_eq!(judge(ANY, busy, None), Verdict::Fail);
 }
 
 #[test]
 fn the_own_past_is_moved_by_what_moved_everybody() {
-    // Everybody rose by 0.20, the canary by 0.45.
+    // The control group rose by 0.20, the canary by 0.45.
     let past: [&[State]; 2] = [&[value(10)], &[value(0), value(0)]];
     assert_eq!(judge(ANY, [&[value(55)], &[value(20), value(20)]], Some(past)), Verdict::Fail);
     assert_eq!(judge(ANY, [&[value(45)], &[value(20), value(20)]], Some(past)), Verdict::Pass);
@@ -63,9 +63,9 @@ fn without_a_control_group_nothing_fails_and_a_rise_is_held() {
     let past: [&[State]; 2] = [&[value(5)], &[]];
     assert_eq!(why(judge(ANY, [&[value(50)], &[]], Some(past))), Why::NoControl { pods: 1 });
     assert_eq!(why(judge(AVERAGE, [&[value(50)], &[]], Some(past))), Why::NoControl { pods: 1 });
-    // Its own past moves with the time of day: 0.30 is the margin.
+    // Without a control group, the margin over the baseline is 0.30.
     assert_eq!(judge(ANY, [&[value(34)], &[]], Some(past)), Verdict::Pass);
-    // No past either: above the threshold is held, below it passes.
+    // Without a baseline either, a value above the threshold is inconclusive.
     assert_eq!(why(judge(ANY, [&[value(26)], &[]], None)), Why::NoControl { pods: 1 });
     assert_eq!(judge(ANY, [&[value(24)], &[]], None), Verdict::Pass);
 }
@@ -86,7 +86,7 @@ fn control_none_is_the_threshold_alone() {
     assert_eq!(verdict(ANY, &rules, Evidence { now: &now, past: &[] }, false), Verdict::Fail);
 }
 
-/// A busy loop, 60m to 30m: the ratio moved by -0.10, +0.18, -0.07, the use halved each time.
+/// A busy loop cut from 60m to 30m: the ratio moved by -0.10, +0.18 and -0.07, while usage halved each time.
 #[test]
 fn a_saturated_pod_is_judged_by_what_it_uses() {
     let past: [&[State]; 2] = [&[used(87, 60, 60)], &[used(97, 60, 60), used(95, 58, 60)]];
@@ -95,12 +95,12 @@ fn a_saturated_pod_is_judged_by_what_it_uses() {
     assert_eq!(judge(AVERAGE, [&[used(77, 30, 30)], &control], Some(past)), Verdict::Fail);
     // A raised limit, and still busy.
     assert_eq!(judge(ANY, [&[used(95, 119, 120)], &control], Some(past)), Verdict::Pass);
-    // The same use as before under the same limit.
+    // Same usage, same limit.
     assert_eq!(judge(ANY, [&[used(95, 59, 60)], &control], Some(past)), Verdict::Pass);
-    // The control group uses half too: not the limit alone.
+    // The control group's usage halved too, so the limit is not the only cause.
     let halved = [used(90, 30, 60), used(92, 30, 60)];
     assert!(matches!(judge(ANY, [&[used(77, 30, 30)], &halved], Some(past)), Verdict::Inconclusive { .. }));
-    // Nothing to compare the use with.
+    // No baseline usage.
     assert!(matches!(judge(ANY, [&[used(95, 30, 30)], &control], None), Verdict::Inconclusive { .. }));
 }
 
@@ -108,7 +108,7 @@ fn a_saturated_pod_is_judged_by_what_it_uses() {
 fn row_49_a_pass_on_a_starved_node_means_nothing() {
     let past: [&[State]; 2] = [&[used(10, 100, 200)], &[used(10, 100, 200)]];
     assert_eq!(why(judge(ANY, [&[used(0, 60, 100)], &[used(0, 55, 200)]], Some(past))), Why::NodeContended);
-    // Only the canary uses less: that is the change, and it is not throttled.
+    // Only the canary uses less, which the resize explains, and it is not throttled.
     assert_eq!(judge(ANY, [&[used(0, 60, 100)], &[used(0, 98, 200)]], Some(past)), Verdict::Pass);
     assert_eq!(judge(ANY, [&[used(0, 71, 100)], &[used(0, 69, 200)]], Some(past)), Verdict::Pass);
 }
@@ -125,17 +125,17 @@ fn lines_are_the_highest_of_three() {
     let now = [canary(&[value(30)]), control(&[value(20), value(20)])].concat();
     let rules = rules();
     let comparison = Comparison::new(&rules, Evidence { now: &now, past: &past });
-    // Threshold 0.25, control 0.20 + 0.15, own past 0.30 + 0.10 + 0.15.
+    // Threshold 0.25, control 0.20 + 0.15, baseline 0.30 + 0.10 + 0.15.
     assert_eq!(comparison.judged[0].line, Decimal::percent(55));
 }
 
-/// False alarms: pods with nothing changed, ratios about 0.20 with the spread that was measured (0.037 between pods at
-/// W = 60 s). The threshold alone fails; beside a control group it does not.
+/// False failures on unchanged pods with ratios near 0.20 and the measured spread (0.037 between pods at W = 60 s). The
+/// threshold alone fails them; the control group comparison does not.
 #[test]
 fn unchanged_pods_do_not_fail_beside_a_control_group() {
     let mut state = 1u64;
     let mut noise = move || {
-        // The sum of twelve uniform numbers is close enough to a normal one.
+        // The sum of twelve uniform numbers approximates a normal distribution.
         let mut sum = -6.0;
         for _ in 0..12 {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
