@@ -108,7 +108,7 @@ fn answered<T>(operation: &str, answer: kube::Result<T>) -> Result<Result<T, Ref
 }
 
 fn template_of(object: &Value) -> Result<Template, Refused> {
-    Template::of(object).ok_or_else(|| Refused("the API server's answer has no template that can be read".to_owned()))
+    Template::of(object).ok_or_else(|| Refused("the API server's response has no valid pod template".to_owned()))
 }
 
 impl Policies for KubeCluster {
@@ -123,7 +123,7 @@ impl Policies for KubeCluster {
 
     fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> Asked<'a, Template> {
         async move {
-            let operation = format!("cannot ask what admission makes of a change of {workload}");
+            let operation = format!("cannot dry-run a template change of {workload}");
             let params = PatchParams { dry_run: true, ..PatchParams::default() };
             let mut request = workloads(workload).patch(&workload.name, &params, &Patch::Merge(&probe.0));
             if let Ok(request) = &mut request {
@@ -143,11 +143,11 @@ impl Policies for KubeCluster {
         instead: Option<&'a Template>,
     ) -> Asked<'a, Template> {
         async move {
-            let operation = format!("cannot ask what admission makes of a new pod of {workload}");
+            let operation = format!("cannot dry-run a new pod of {workload}");
             let found = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
             let found = found.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
             let Some(found) = found else { return Ok(Err(Refused(format!("{workload} is gone")))) };
-            let body = serde_json::to_vec(&pod(&found, workload, owner, instead)).expect("a JSON value has a text");
+            let body = serde_json::to_vec(&pod(&found, workload, owner, instead)).expect("JSON values serialize");
             let calls = Calls::new(Pod::url_path(&(), Some(&workload.namespace)));
             let request = calls.create(&PostParams { dry_run: true, ..PostParams::default() }, body);
             let answer = answered(&operation, ask(&self.read, request).await)?;
@@ -193,7 +193,7 @@ impl Policies for KubeCluster {
                 ..PatchParams::default()
             };
             for (at, document) in draft.text.split("\n---\n").enumerate() {
-                let object = serde_saphyr::from_str::<Value>(document).expect("our own text is YAML");
+                let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
                 let request = registry(draft.form, at > 0).patch(&draft.name, &params, &Patch::Apply(object));
                 let operation = format!("cannot write {} {}", draft.form.kind(), draft.name);
                 if let Err(refused) = answered(&operation, ask(&self.write, request).await)? {

@@ -124,12 +124,12 @@ const HEADER: Quiet<(String, String)> = Quiet {
         let (name, value) = text.split_once(['=', ':'])?;
         Some((name.trim().to_owned(), value.trim().to_owned())).filter(|(name, _)| !name.is_empty())
     },
-    wrong: "--prometheus-header: write NAME=VALUE\n",
+    wrong: "--prometheus-header: expected NAME=VALUE\n",
 };
 
 const SERVICE: Quiet<ServiceRef> = Quiet {
     read: |text| text.parse().ok(),
-    wrong: "--prometheus-service: write NAMESPACE/NAME:PORT, with https: before it when it speaks TLS\n",
+    wrong: "--prometheus-service: expected NAMESPACE/NAME:PORT, prefixed with https: for TLS\n",
 };
 
 impl<T: Clone + Send + Sync + 'static> TypedValueParser for Quiet<T> {
@@ -150,24 +150,24 @@ fn aggregation() -> impl TypedValueParser<Value = Aggregation> {
 }
 
 fn control() -> impl TypedValueParser<Value = ControlChoice> {
-    let auto = "Pods of the workload that the run has not resized, and the past";
+    let auto = "Pods not yet resized, and each pod's own baseline";
     choice([
         (PossibleValue::new("auto").help(auto), ControlChoice::Auto),
-        (PossibleValue::new("none").help("Nothing: the threshold alone"), ControlChoice::None),
+        (PossibleValue::new("none").help("Use only the threshold"), ControlChoice::None),
     ])
 }
 
 fn on_inconclusive() -> impl TypedValueParser<Value = OnInconclusive> {
     choice([
-        (PossibleValue::new("hold").help("Stop where it is, exit code 11"), OnInconclusive::Hold),
-        (PossibleValue::new("rollback").help("Put the pods back, deny nothing"), OnInconclusive::Rollback),
-        (PossibleValue::new("continue").help("Go on as if it had passed"), OnInconclusive::Continue),
+        (PossibleValue::new("hold").help("Stop the run with exit code 11"), OnInconclusive::Hold),
+        (PossibleValue::new("rollback").help("Roll back without denying the revision"), OnInconclusive::Rollback),
+        (PossibleValue::new("continue").help("Continue as if the analysis had passed"), OnInconclusive::Continue),
     ])
 }
 
 fn via() -> impl TypedValueParser<Value = Via> {
     choice([
-        (PossibleValue::new("proxy").help("Through the API server"), Via::Proxy),
+        (PossibleValue::new("proxy").help("Through the API server proxy"), Via::Proxy),
         (PossibleValue::new("port-forward").help("Through a port-forward to a pod of the Service"), Via::PortForward),
     ])
 }
@@ -175,12 +175,12 @@ fn via() -> impl TypedValueParser<Value = Via> {
 fn parse_pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("write NAME=VALUE".to_owned()),
+        _ => Err("expected NAME=VALUE".to_owned()),
     }
 }
 
 fn parse_promql(text: &str) -> Result<PromqlCheck, String> {
-    let form = "write NAME>VALUE=QUERY or NAME<VALUE=QUERY, such as 'errors>0.01=sum(rate(…[$window]))'";
+    let form = "expected NAME>VALUE=QUERY or NAME<VALUE=QUERY, such as 'errors>0.01=sum(rate(…[$window]))'";
     let at = text.find(['<', '>']).ok_or(form)?;
     let (name, rest) = (&text[..at], &text[at + 1..]);
     let (value, query) = rest.split_once('=').ok_or(form)?;

@@ -110,7 +110,7 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
         let policies = explained(session, args.all_namespaces).await?;
         let table = |wide, columns| {
             if policies.is_empty() {
-                tell("no admission policy of kapr is there\n");
+                tell("no kapr admission policies found\n");
                 return String::new();
             }
             persist_view::list(&policies, wide, columns, session.clock.now())
@@ -172,12 +172,14 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
     let born = match (order.mode, order.owners.first()) {
         (Persist::Pods, Some(owner)) => match session.cluster.born(&reference, owner, None).await? {
             Ok(born) => Some(born),
-            Err(Refused(reason)) => return Err(CommandError::refused(format!("no pod can be born: {reason}"))),
+            Err(Refused(reason)) => {
+                return Err(CommandError::refused(format!("a new pod would be rejected: {reason}")));
+            }
         },
         _ => None,
     };
     match persist::decide(&order, &template, born.as_ref(), &installed) {
-        Decision::Carried => tell(&format!("the template of {reference} has these values already\n")),
+        Decision::Carried => tell(&format!("the template of {reference} already has these values\n")),
         Decision::Refused(reason) => return Err(CommandError::refused(reason)),
         Decision::Write { drafts } => {
             print(&drafts.iter().map(|draft| draft.text.trim_end()).collect::<Vec<_>>().join("\n---\n"))?;
@@ -192,7 +194,7 @@ async fn order(session: &Session, workload: &WorkloadView, args: &PolicyArgs) ->
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
     let Some(Validated { started, before, .. }) = record.validated() else {
-        return Err(CommandError::refused(format!("{reference} has no validated run whose values could be kept"))
+        return Err(CommandError::refused(format!("{reference} has no validated run to persist"))
             .hint(format!("kubectl kapr rollout {reference} -n {} --set …", reference.namespace)));
     };
     let pods = session.cluster.pods(workload).await?.pods;
@@ -212,7 +214,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     if let Some(workload) = &workload {
         let record = session.journal(workload).await?.record;
         if let Some(run) = record.active() {
-            let sentence = format!("run {} of {reference} is not over", run.started.run);
+            let sentence = format!("run {} of {reference} has not finished", run.started.run);
             return Err(CommandError::refused(sentence)
                 .hint(format!("kubectl kapr abort {reference} -n {}", reference.namespace)));
         }
@@ -239,11 +241,11 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     }
     let kept = template.and_then(|template| template.revision);
     if let (Some(revision), false) = (kept, removed.is_empty()) {
-        let until = delivery.map_or("a manifest with others is applied", Delivery::next);
+        let until = delivery.map_or("a manifest with other values is applied", Delivery::next);
         tell(&format!("the template keeps the values of revision {revision} until {until}\n"));
     }
     if removed.is_empty() {
-        tell(&format!("{reference} has no admission policy of kapr\n"));
+        tell(&format!("{reference} has no kapr admission policy\n"));
     }
     Ok(Exit::Done)
 }
@@ -252,9 +254,9 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
 fn comes_back(reference: &WorkloadRef, delivery: Delivery) -> String {
     let (next, source) = (delivery.next(), delivery.source());
     format!(
-        "Warning: {reference} is delivered by {delivery}: without the policy {next} brings the values of {source} back and \
-         replaces all pods, unless {source} has these values by then\n  \
-         to avoid it: put them into {source} and have it delivered first; they are in: kubectl kapr export {reference} -n {}\n",
+        "Warning: {reference} is managed by {delivery}: without the policy, {next} restores the values in {source} \
+             and replaces all pods, unless {source} has these values by then\n  \
+         to avoid this, update {source} and deploy it first; to print the values: kubectl kapr export {reference} -n {}\n",
         reference.namespace
     )
 }
@@ -270,11 +272,11 @@ async fn prune(args: &PruneArgs, session: &Session) -> CommandResult {
     let mut inert = explained(session, args.all_namespaces).await?;
     inert.retain(|policy| policy.role.is_inert());
     if inert.is_empty() {
-        tell("every admission policy of kapr is in use\n");
+        tell("all kapr admission policies are in use\n");
         return Ok(Exit::Done);
     }
     let names = inert.iter().map(|policy| policy.installed.name.as_str()).collect::<Vec<_>>().join(", ");
-    if !confirm(&format!("Remove {} admission policies that do nothing: {names}.", inert.len()), args.yes)? {
+    if !confirm(&format!("Remove {} unused admission policies: {names}.", inert.len()), args.yes)? {
         return Ok(Exit::Done);
     }
     for Policy { installed, role } in &inert {

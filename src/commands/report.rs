@@ -90,7 +90,7 @@ pub async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
 
 async fn one(args: &ReportArgs, session: &Session, reference: &WorkloadRef) -> CommandResult<Report> {
     if args.all_namespaces {
-        return Err(CommandError::usage("a workload lies in one namespace: leave out -A, or the workload"));
+        return Err(CommandError::usage("-A cannot be used with a workload name"));
     }
     let Kept { record, operator } = kept(session, reference).await?;
     let live = live(session, reference, &record).await;
@@ -105,16 +105,18 @@ fn no_run(reference: &WorkloadRef, run: Option<u32>, known: &[u32]) -> CommandEr
     match run {
         Some(run) if !known.is_empty() => {
             let known = known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            CommandError::refused(format!("{reference} in namespace {namespace:?} has no run {run}: kept are {known}"))
+            CommandError::refused(format!(
+                "{reference} in namespace {namespace:?} has no run {run}; recorded runs: {known}"
+            ))
         }
         _ => CommandError::refused(format!("no run of {reference} in namespace {namespace:?} is recorded"))
-            .hint(format!("`kubectl kapr rollout {reference} -n {namespace}` makes one")),
+            .hint(format!("`kubectl kapr rollout {reference} -n {namespace}` starts one")),
     }
 }
 
 async fn all(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
     if args.run.is_some() {
-        return Err(CommandError::usage("--run is a run of one workload: name it, such as deployment/web"));
+        return Err(CommandError::usage("--run requires a workload, such as deployment/web"));
     }
     let (mut accounts, mut unread) = (Vec::new(), Vec::new());
     let mut known = Vec::new();
@@ -133,7 +135,7 @@ async fn all(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
     }
     if accounts.is_empty() && unread.is_empty() {
         let refused = CommandError::refused(none_recorded(session, args.all_namespaces));
-        return Err(if args.all_namespaces { refused } else { refused.hint("-A looks in all namespaces") });
+        return Err(if args.all_namespaces { refused } else { refused.hint("use -A for all namespaces") });
     }
     let namespace = || Place::Namespace(session.connection.namespace.clone());
     let place = if args.all_namespaces { Place::Everywhere } else { namespace() };

@@ -17,16 +17,16 @@ pub fn notes(record: &Record, workload: &WorkloadView, target: &ContainerResourc
 fn new_pods(known: &Persistence, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> String {
     let Persistence { run, revision, .. } = known;
     let born = born_with(target, &workload.template);
-    let values = if born.is_empty() { "what it says".to_owned() } else { words(&born) };
+    let values = if born.is_empty() { "the values".to_owned() } else { words(&born) };
     let until = if persist.is_none() {
-        "also after this run (--persist keeps its values)"
+        "even after this run (use --persist to keep its values)"
     } else {
-        "until the values of this run are kept"
+        "until this run's values are persisted"
     };
     let (does, back) = if known.is_waiting() {
-        ("waits for the next change of the template and makes way for this run", "; a rollback puts it back")
+        ("is still pending, so this run removes its policy", "; a rollback restores it")
     } else {
-        ("is kept in the template", "")
+        ("is persisted in the template", "")
     };
     format!("revision {revision} of run {run} {does}: new pods get {values} from the template {until}{back}")
 }
@@ -37,8 +37,8 @@ fn drifts(workload: &WorkloadView, persist: Persist) -> Option<String> {
         workload.delivery.filter(|_| matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods))?;
     let (reference, source) = (&workload.reference, delivery.source());
     Some(format!(
-        "{reference} is delivered by {delivery}: with --persist={} its template differs from {source} for good. Without it, `{}` \
-         writes the proven values into {source}, and `{} -- COMMAND` has them delivered without a restart",
+        "{reference} is managed by {delivery}: with --persist={} its template permanently drifts from {source}. \
+             Instead, `{}` writes the validated values to {source}, and `{} -- COMMAND` deploys them without a restart",
         persist.name(),
         command("commit", reference),
         command("adopt", reference)
@@ -60,14 +60,13 @@ mod tests {
     #[case::waiting(
         false,
         Persist::None,
-        "revision aaaaaaaaaa of run 1 waits for the next change of the template and makes way for this run: new pods get app: \
-         requests.cpu 100m from the template also after this run (--persist keeps its values); a rollback puts it back"
+        "revision aaaaaaaaaa of run 1 is still pending, so this run removes its policy: new pods get app: \
+         requests.cpu 100m from the template even after this run (use --persist to keep its values); a rollback restores it"
     )]
     #[case::in_the_template(
         true,
         NEXT,
-        "revision aaaaaaaaaa of run 1 is kept in the template: new pods get app: requests.cpu 100m from the template until the \
-         values of this run are kept"
+        "revision aaaaaaaaaa of run 1 is persisted in the template: new pods get app: requests.cpu 100m from the template until this run's values are persisted"
     )]
     fn new_pods_are_told_of_before_the_run(#[case] carried: bool, #[case] persist: Persist, #[case] want: &str) {
         let at = Timestamp::UNIX_EPOCH;
@@ -90,9 +89,9 @@ mod tests {
         assert_eq!(
             told(Persist::Pods),
             [
-                "deployment/api is delivered by Argo CD: with --persist=pods its template differs from git for good. Without it, \
-              `kubectl kapr commit deployment/api -n shop` writes the proven values into git, and `kubectl kapr adopt \
-              deployment/api -n shop -- COMMAND` has them delivered without a restart"
+                "deployment/api is managed by Argo CD: with --persist=pods its template permanently drifts from git. Instead, \
+              `kubectl kapr commit deployment/api -n shop` writes the validated values to git, and `kubectl kapr adopt \
+              deployment/api -n shop -- COMMAND` deploys them without a restart"
             ]
         );
     }

@@ -18,7 +18,7 @@ async fn one(metrics: Option<&dyn Metrics>, question: Question) -> Measured {
         return Measured { question, answer: Ok(Answer::default()) };
     }
     let Some(metrics) = metrics else {
-        let message = "no Prometheus is named: give --prometheus-url or --prometheus-service".to_owned();
+        let message = "no Prometheus specified: use --prometheus-url or --prometheus-service".to_owned();
         return Measured { question, answer: Err(NotMeasured { message, lasting: true }) };
     };
     let answer = metrics.ask_all(&question.queries, question.at).await;

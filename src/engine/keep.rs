@@ -72,7 +72,7 @@ async fn attempt(policies: &dyn Policies, order: &Order) -> Result<Kept, Cluster
 async fn fail(policies: &dyn Policies, order: &Order, message: String) -> Kept {
     match clear_waiting(policies, &order.workload, None).await {
         Ok(_) => Kept::Failed { message, left: false },
-        Err(error) => Kept::Failed { message: format!("{message}; and what was written stays: {error}"), left: true },
+        Err(error) => Kept::Failed { message: format!("{message}; cleanup also failed: {error}"), left: true },
     }
 }
 
@@ -183,7 +183,7 @@ pub async fn clear_waiting(
     match written {
         Ok(()) => Ok(Some(waiting.revision.clone())),
         Err(Refused(reason)) => {
-            let operation = format!("cannot go back to the admission policy of {workload} before this one");
+            let operation = format!("cannot restore the previous admission policy of {workload}");
             Err(ClusterError::Unknown { operation, reason })
         }
     }
@@ -201,9 +201,7 @@ async fn unseen(policies: &dyn Policies, workload: &WorkloadRef, recorded: Optio
     let Some(revision) = revision else { return Ok(()) };
     let name = persist::name_of(Form::Template, workload);
     Err(ClusterError::Forbidden {
-        operation: format!(
-            "revision {revision} waits for the next change of the template of {workload}, and has to go first"
-        ),
+        operation: format!("the admission policy for pending revision {revision} of {workload} must be removed first"),
         reason: format!("an administrator can remove it: kubectl delete mutatingadmissionpolicybinding {name}"),
     })
 }
@@ -229,7 +227,7 @@ pub async fn clear(policies: &dyn Policies, workload: &WorkloadRef) -> Result<Ve
         let seen =
             until_seen(|| probe(policies, workload, blocks), |answer| persist::shows_base(answer, &base)).await?;
         if let Err(Refused(reason)) = seen {
-            let operation = format!("cannot see that the admission policy of {workload} is gone");
+            let operation = format!("cannot verify removal of the admission policy of {workload}");
             return Err(ClusterError::Unknown { operation, reason });
         }
     }

@@ -29,7 +29,7 @@ impl Before<'_> {
         match Box::pin(self.look_back(decided, span)).await {
             Ok(past) => facts.past = past,
             Err(NoFacts::Refused(why)) if requested.is_none() => {
-                facts.warnings.push(format!("what the containers used before is not known: {}", why.sentence));
+                facts.warnings.push(format!("usage history is unavailable: {}", why.sentence));
             }
             Err(error) => return Err(error),
         }
@@ -40,7 +40,7 @@ impl Before<'_> {
     pub(super) async fn look_back(&self, decided: &Decided, span: Duration) -> Result<Vec<Found>, NoFacts> {
         let (source, workload) = (&decided.policy.analysis.prometheus, &decided.recommendation.workload);
         if !source.is_named() {
-            return Err(NoFacts::Refused(self.not_named("the look at the past").await));
+            return Err(NoFacts::Refused(self.not_named("usage history").await));
         }
         let refused = |error: MetricsError| NoFacts::Refused(Objection::new(error.to_string()));
         let metrics = connect(source, self.connection, &workload.namespace).map_err(refused)?;

@@ -30,7 +30,7 @@ fn candidate(service: &ServiceFound) -> Option<Candidate> {
     } else if label("app.kubernetes.io/name", "prometheus") {
         (1, "the label app.kubernetes.io/name=prometheus")
     } else if OTHERS.iter().any(|(key, value)| label(key, value)) {
-        (2, "a label that Prometheus or a store like it is installed with")
+        (2, "a label used by Prometheus or a compatible server")
     } else {
         return None;
     };

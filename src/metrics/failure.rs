@@ -15,46 +15,46 @@ pub struct MetricsError {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Problem {
-    #[error("no Prometheus is named: give --prometheus-url or --prometheus-service")]
+    #[error("no Prometheus specified: use --prometheus-url or --prometheus-service")]
     NotNamed,
     /// Invalid settings, such as a missing file or a malformed URL.
     #[error("{0}")]
     Settings(String),
     #[error("cannot be reached: {0}")]
     Unreachable(String),
-    #[error("did not answer within {}", humantime::format_duration(*.0))]
+    #[error("timed out after {}", humantime::format_duration(*.0))]
     Timeout(Duration),
     /// The connection closed mid-response.
-    #[error("the answer broke off: {0}")]
+    #[error("truncated response: {0}")]
     Truncated(String),
     /// HTML with status 200, a redirect to a login page, or another kind of server.
-    #[error("answered with {0}, not with Prometheus' JSON: is it behind a login, or is the path wrong?")]
+    #[error("returned {0} instead of a query result: check the path, and whether a login is required")]
     NotPrometheus(String),
     /// 404, with the server's message.
-    #[error("there is no query API at this address (404): check the path prefix ({0})")]
+    #[error("no query API at this URL (404): check the path prefix ({0})")]
     NoApi(String),
     /// `VictoriaMetrics` is missing a storage node, so any pod's data could be absent.
-    #[error("answered with a part of its data only (isPartial): one of its storage nodes does not answer")]
+    #[error("returned a partial result (isPartial): a storage node is unavailable")]
     Partial,
     /// 400, 401, 403.
     #[error("refused the request ({status}): {message}")]
     Forbidden { status: u16, message: String },
     /// 400 `bad_data`.
-    #[error("does not understand the query: {0}")]
+    #[error("rejected the query: {0}")]
     BadQuery(String),
     /// 422 `execution`, such as too many samples.
     #[error("could not evaluate the query: {0}")]
     Execution(String),
     /// 413, 414, 431.
-    #[error("the request is too long for it or for a proxy in front of it ({0})")]
+    #[error("the request is too long for the server or a proxy ({0})")]
     TooLong(u16),
     /// 429, 5xx, or an API server error for an unreachable Service.
-    #[error("cannot answer now ({status}): {message}")]
+    #[error("temporarily unavailable ({status}): {message}")]
     Busy { status: u16, message: String },
     /// More series than any workload could have.
-    #[error("the answer has more than {0} series: the query matches too much")]
+    #[error("the result has more than {0} series: narrow the query")]
     TooLarge(usize),
-    #[error("the answer cannot be read: {0}")]
+    #[error("cannot parse the response: {0}")]
     Malformed(String),
 }
 

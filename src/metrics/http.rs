@@ -35,9 +35,9 @@ impl HttpTransport {
     }
 
     fn build(url: &str, source: &PrometheusSource) -> Result<Self, Problem> {
-        let base = Url::parse(url).map_err(|error| Problem::Settings(format!("the address is none: {error}")))?;
+        let base = Url::parse(url).map_err(|error| Problem::Settings(format!("invalid URL: {error}")))?;
         if !matches!(base.scheme(), "http" | "https") || base.host().is_none() {
-            return Err(Problem::Settings("the address must begin with http:// or https://".to_owned()));
+            return Err(Problem::Settings("the URL must start with http:// or https://".to_owned()));
         }
         Ok(Self { base, source: source.clone(), client: client(source)? })
     }
@@ -92,7 +92,7 @@ impl Transport for HttpTransport {
 
 /// The request headers, including those read from files.
 pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, Problem> {
-    let bad = |name: &String| Problem::Settings(format!("the header {name:?} cannot be sent"));
+    let bad = |name: &String| Problem::Settings(format!("invalid name or value for header {name:?}"));
     let mut headers = HeaderMap::new();
     let mut put = |name: &String, value: &str| {
         let key = HeaderName::try_from(name).map_err(|_| bad(name))?;
@@ -144,7 +144,7 @@ fn client(source: &PrometheusSource) -> Result<Client, Problem> {
         (Some(certificate), Some(key)) => Some((file_bytes(certificate)?, file_bytes(key)?)),
         (None, None) => None,
         (Some(_), None) | (None, Some(_)) => {
-            return Err(Problem::Settings("a client certificate needs its key, and a key its certificate".to_owned()));
+            return Err(Problem::Settings("a client certificate and key must be given together".to_owned()));
         }
     };
     if let Some(file) = source.ca_file.as_ref().filter(|_| !source.insecure_skip_tls_verify) {
@@ -161,13 +161,13 @@ fn client(source: &PrometheusSource) -> Result<Client, Problem> {
 /// TLS configuration that verifies as for a kubeconfig: the file may hold a CA or the server's own certificate.
 fn trusting(file: &str, identity: Option<(Vec<u8>, Vec<u8>)>) -> Result<ClientConfig, Problem> {
     let broken = |error: rustls::Error| Problem::Settings(format!("TLS cannot be set up: {error}"));
-    let none = |what: &str| Problem::Settings(format!("there is no {what}"));
+    let none = |what: &str| Problem::Settings(format!("no {what}"));
     let trusted = certificates(&file_bytes(file)?).ok_or_else(|| none(&format!("certificate in {file}")))?;
     let verifier = verifier(trusted).map_err(broken)?;
     let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier);
     let Some((certificate, key)) = identity else { return Ok(config.with_no_client_auth()) };
-    let chain = certificates(&certificate).ok_or_else(|| none("client certificate in its file"))?;
-    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| none("key of the client certificate in its file"))?;
+    let chain = certificates(&certificate).ok_or_else(|| none("certificate in the client certificate file"))?;
+    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| none("private key in the client key file"))?;
     config.with_client_auth_cert(chain, key).map_err(broken)
 }
 
@@ -179,11 +179,11 @@ fn file_bytes(file: &str) -> Result<Vec<u8>, Problem> {
 fn secret(file: &str) -> Result<String, Problem> {
     let unread = |why: String| {
         Problem::Settings(format!(
-            "cannot read the file of a token, password or header: {why}; name a file, not its text"
+            "cannot read the token, password or header file: {why}; pass a file path, not the secret"
         ))
     };
     let bytes = std::fs::read(file).map_err(|error| unread(error.to_string()))?;
-    String::from_utf8(bytes).map(|text| text.trim().to_owned()).map_err(|_| unread("it is no text".to_owned()))
+    String::from_utf8(bytes).map(|text| text.trim().to_owned()).map_err(|_| unread("invalid UTF-8".to_owned()))
 }
 
 fn unreachable(error: &reqwest::Error) -> Problem {

@@ -48,7 +48,7 @@ pub fn connect(
     let name = source.to_string();
     let missing = source.missing();
     if !missing.is_empty() {
-        let sentence = format!("its password or token was not stored with the run: give {}", missing.join(" and "));
+        let sentence = format!("its password or token was not stored with the run: pass {}", missing.join(" and "));
         return Err(MetricsError::new(&name, Problem::Settings(sentence)));
     }
     let transport: Box<dyn Transport> = match (&source.url, &source.service) {

@@ -45,7 +45,7 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
     type Value = Body;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an answer of Prometheus")
+        f.write_str("a Prometheus response")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Body, A::Error> {
@@ -97,7 +97,7 @@ impl<'de> Visitor<'de> for Data<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the data of an answer")
+        f.write_str("a data object")
     }
 
     fn visit_unit<E>(self) -> Result<(), E> {

@@ -149,7 +149,9 @@ impl Metrics for Prometheus {
         async move {
             let answer = self.query("time()", None).await?;
             let told = answer.series.first().map(|series| series.trace.last.at);
-            told.ok_or_else(|| MetricsError::new(&self.name, Problem::Malformed("time() answered nothing".to_owned())))
+            told.ok_or_else(|| {
+                MetricsError::new(&self.name, Problem::Malformed("time() returned no result".to_owned()))
+            })
         }
         .boxed()
     }
@@ -200,12 +202,12 @@ async fn read_good(reply: Reply, names: &LabelNames) -> Result<Answer, Problem> 
     match (parsed, failed) {
         (Ok(body), None) => success(body),
         (_, Some(problem)) => Err(problem),
-        (Err(error), None) if error.is_eof() => Err(Problem::Truncated("it ends in the middle".to_owned())),
+        (Err(error), None) if error.is_eof() => Err(Problem::Truncated("unexpected end of input".to_owned())),
         (Err(error), None) if error.to_string().starts_with(parse::TOO_LARGE) => {
             Err(Problem::TooLarge(parse::MAX_SERIES))
         }
         (Err(error), None) if error.line() == 1 && error.column() <= 1 => {
-            Err(Problem::NotPrometheus("something that is no JSON".to_owned()))
+            Err(Problem::NotPrometheus("non-JSON content".to_owned()))
         }
         (Err(error), None) => Err(Problem::Malformed(error.to_string())),
     }
@@ -216,7 +218,7 @@ fn success(body: Body) -> Result<Answer, Problem> {
         "success" if body.is_partial => Err(Problem::Partial),
         "success" => Ok(body.answer),
         "error" => Err(Problem::Execution(body.error)),
-        _ => Err(Problem::NotPrometheus("JSON of something else".to_owned())),
+        _ => Err(Problem::NotPrometheus("unrelated JSON".to_owned())),
     }
 }
 

@@ -33,8 +33,7 @@ impl Proxy {
 impl PortForward {
     pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Result<Self, MetricsError> {
         if service.https {
-            let problem =
-                Problem::Settings("a port-forward speaks plain HTTP only: use the proxy, or a URL".to_owned());
+            let problem = Problem::Settings("port-forward supports only plain HTTP: use the proxy or a URL".to_owned());
             return Err(MetricsError::new(&source.to_string(), problem));
         }
         Ok(Self { reach: Reach::new(connection), service: service.clone(), source: source.clone() })

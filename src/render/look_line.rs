@@ -58,7 +58,7 @@ fn mean(tally: &Tally) -> String {
 pub fn pod(pod: &PodLook) -> String {
     let mut out = format!("{} {}", text::clean(&pod.sample.name), text::clean(&pod.sample.state.to_string()));
     if let Some(line) = pod.line {
-        let _ = write!(out, ", line {line:.2}");
+        let _ = write!(out, ", cutoff {line:.2}");
     }
     if let Some(past) = pod.past {
         let _ = write!(out, ", before {past:.2}");

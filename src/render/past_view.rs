@@ -25,7 +25,7 @@ pub fn show(past: &[Found], wide: bool, page: &mut Page) {
     }
     if !past.is_empty() {
         let mean = humantime::format_duration(MEAN);
-        page.field("", &format!("CPU samples are means of {mean}: shorter bursts are not seen"));
+        page.field("", &format!("CPU samples are {mean} averages: shorter bursts are not visible"));
     }
 }
 
@@ -33,7 +33,7 @@ pub fn show(past: &[Found], wide: bool, page: &mut Page) {
 pub fn charts(found: &Found) -> Vec<String> {
     let of = |line: &Line, name: &str, [limit, request]: [Key; 2]| {
         let (key, value) = [limit, request].into_iter().find_map(|key| Some((key, found.given(key)?)))?;
-        let title = format!("highest {name} of {} in each {}", text::clean(&found.container), short(line.every));
+        let title = format!("peak {name} of {} per {}", text::clean(&found.container), short(line.every));
         Some(std::iter::once(title).chain(chart(line, key, value)?).collect::<Vec<_>>())
     };
     let memory = of(&found.memory_line, "memory", [Key::LimitsMemory, Key::RequestsMemory]);

@@ -50,7 +50,7 @@ pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
         page.field("template", &format!("{has} {}", wording::values(&started.target)));
     }
     if let Some(next) = &view.next {
-        page.field("proof", &format!("a dry run of a change brought revision {} into the template", text::clean(next)));
+        page.field("proof", &format!("a dry-run update wrote revision {} into the template", text::clean(next)));
     }
     for Policy { installed, role } in &view.policies {
         let age = installed.created_at.map_or_else(String::new, |at| format!(", {} ago", text::age_at(at, view.now)));
@@ -61,7 +61,7 @@ pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
         page.field("", role.sentence());
     }
     if let Some(reason) = &view.unseen {
-        page.field("policies", &format!("not known: {}", text::clean(reason)));
+        page.field("policies", &format!("unknown: {}", text::clean(reason)));
     } else if view.policies.is_empty() {
         page.field("policies", "none");
     }

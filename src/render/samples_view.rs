@@ -55,7 +55,7 @@ fn look_lines(look: &Look, most: Decimal) -> Vec<String> {
     let left = look.canary.pods.saturating_sub(look.pods.len());
     if left > 0 && !look.pods.is_empty() {
         let more = text::plural(left, "more pod");
-        out.push(format!("  {:1$}   {more} measured and not kept", "", CELL_COLUMNS));
+        out.push(format!("  {:1$}   {more} measured but not recorded", "", CELL_COLUMNS));
     }
     out
 }
@@ -139,9 +139,9 @@ mod tests {
             look_lines(&look, Decimal::ONE),
             [
                 "  1970-01-01T00:00:00Z  Fail; canary 0.40 (3 pods, 1 fail), threshold 0.25",
-                "  █████┃██············ ✖ web-a 0.40, line 0.25",
-                "  ?????┃??????????????   web-b no series in Prometheus, line 0.25",
-                "                         1 more pod measured and not kept",
+                "  █████┃██············ ✖ web-a 0.40, cutoff 0.25",
+                "  ?????┃??????????????   web-b no series in Prometheus, cutoff 0.25",
+                "                         1 more pod measured but not recorded",
             ]
         );
     }

@@ -23,7 +23,7 @@ impl Scene {
             let Some(row) = self.by_name.get(&pod.sample.name).and_then(|index| self.rows.get_mut(*index)) else {
                 continue;
             };
-            let line = pod.line.map_or(String::new(), |line| format!(" (line {line:.2})"));
+            let line = pod.line.map_or(String::new(), |line| format!(" (cutoff {line:.2})"));
             let sign = if pod.fails == Fails::Yes { format!("{} ", look::BAD) } else { String::new() };
             row.measured = format!("{sign}{name} {}{line}", text::clean(&pod.sample.state.to_string()));
         }
@@ -42,7 +42,7 @@ impl Scene {
             .map(|(name, last)| {
                 let name = text::pad(name, wide);
                 let Some(last) = last else {
-                    return Line::new().with(Paint::Faint, format!("{} {name}  not looked yet", look::CLOCK));
+                    return Line::new().with(Paint::Faint, format!("{} {name}  not measured yet", look::CLOCK));
                 };
                 let (symbol, paint) = sign(last);
                 let why = look_line::why(last).map_or(String::new(), |why| format!(": {why}"));

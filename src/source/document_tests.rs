@@ -76,7 +76,7 @@ fn the_analysis_is_read_field_by_field() {
     let wrong = show(&text.replace("looks:", "loks:"));
     assert!(wrong.contains("unknown field \"loks\"; did you mean \"looks\"?"), "{wrong}");
     let wrong = show(&text.replace("cpu-throttling", "cpu-throtling"));
-    assert!(wrong.contains("there is no evaluator \"cpu-throtling\""), "{wrong}");
+    assert!(wrong.contains("unknown evaluator \"cpu-throtling\""), "{wrong}");
 }
 
 #[test]

@@ -79,7 +79,7 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Inconclusive(why) => why.fmt(f),
-            Self::Error(message) | Self::Lasting(message) => write!(f, "could not ask: {message}"),
+            Self::Error(message) | Self::Lasting(message) => write!(f, "query failed: {message}"),
         }
     }
 }
@@ -194,7 +194,7 @@ impl AnalysisState {
         if let Some((name, Doubt::Error(message))) = self.doubt(&open)
             && self.errors >= MAX_ERRORS
         {
-            let why = format!("could not ask {MAX_ERRORS} times in a row: {message}");
+            let why = format!("query failed {MAX_ERRORS} times in a row: {message}");
             return Next::Conclude(self.inconclusive(policy, name, why));
         }
         if let Some(last) = self.last_at
@@ -226,9 +226,7 @@ impl AnalysisState {
         if now >= deadline {
             let name = open.first().map(|(_, name)| (*name).clone()).unwrap_or_default();
             let pod = pod.unwrap_or_default();
-            let why = format!(
-                "the settle gate did not open in time: pod {pod} has not been at target, running and ready without a break for long enough"
-            );
+            let why = format!("timed out waiting for pod {pod} to settle: it must stay at target, running and ready");
             return Next::Conclude(self.inconclusive(policy, &name, why));
         }
         let until = Some(gate.opens.map_or(deadline, |opens| opens.min(deadline)));

@@ -14,7 +14,7 @@ use crate::core::policy::duration_text;
 /// How the values of the canary pods become one verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Aggregation {
-    /// One pod above the line is enough.
+    /// Fail if any pod is above its cutoff.
     #[default]
     AnyPod,
     /// Fail if more than `percent` of the pods are above their cutoff.
@@ -56,9 +56,9 @@ pub struct Chosen {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChosenError {
-    #[error("there is no evaluator {name:?}; known are {known}")]
+    #[error("unknown evaluator {name:?}; valid evaluators: {known}")]
     Unknown { name: String, known: String },
-    #[error("the threshold of {name}: {source}")]
+    #[error("invalid threshold for {name}: {source}")]
     Threshold { name: String, source: super::decimal::DecimalError },
 }
 
@@ -180,24 +180,24 @@ impl AnalysisPolicy {
     pub fn complaint(&self) -> Option<String> {
         let chosen = |name: &str| self.evaluators.iter().find(|chosen| chosen.name == name);
         if self.percent == 0 || self.percent > 100 {
-            return Some("percent: write 1 to 100".to_owned());
+            return Some("percent: must be between 1 and 100".to_owned());
         }
         if self.looks == 0 {
-            return Some("looks: write 1 or more".to_owned());
+            return Some("looks: must be at least 1".to_owned());
         }
         if self.lookback < Duration::from_secs(1) {
-            return Some("lookback: write 1s or more".to_owned());
+            return Some("lookback: must be at least 1s".to_owned());
         }
         if let Some(complaint) = self.prometheus.label_names.complaint() {
             return Some(format!("labelNames: {complaint}"));
         }
         let promql = chosen(super::evaluators::promql::NAME)?;
         if self.promql.is_empty() {
-            return Some("the evaluator promql needs a query: write it under analysis.promql".to_owned());
+            return Some("the promql evaluator requires a query in analysis.promql".to_owned());
         }
         let lineless = |check: &&PromqlCheck| check.above.is_none() && check.below.is_none();
         let check = self.promql.iter().find(lineless).filter(|_| promql.threshold.is_none())?;
-        Some(format!("the query {:?} needs a threshold: write above or below", check.name))
+        Some(format!("query {:?} requires a threshold: set above or below", check.name))
     }
 
     /// The margin above the control group. False failure rates on unchanged pods at W = 60 s: for any pod of a pair,
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn an_unknown_evaluator_is_named() {
         let error = "cpu-throtling".parse::<Chosen>().unwrap_err().to_string();
-        assert!(error.starts_with("there is no evaluator \"cpu-throtling\"; known are cpu-throttling,"), "{error}");
+        assert!(error.starts_with("unknown evaluator \"cpu-throtling\"; valid evaluators: cpu-throttling,"), "{error}");
     }
 
     #[test]

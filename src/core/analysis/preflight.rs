@@ -39,7 +39,7 @@ pub fn preflight(
 ) -> Result<Preflight, String> {
     if skew > MAX_SKEW {
         let apart = humantime::format_duration(Duration::from_secs(skew.as_secs()));
-        return Err(format!("the clocks of Prometheus and of this machine are {apart} apart: set them right first"));
+        return Err(format!("the Prometheus and local clocks are {apart} apart: synchronize them first"));
     }
     let name = evaluator.name();
     let there = expected.pods.iter().filter(|pod| !pod.gone).map(|pod| &*pod.name).collect::<BTreeSet<_>>();
@@ -48,7 +48,7 @@ pub fn preflight(
     let mut interval = Duration::ZERO;
     if pods.is_empty() && !there.is_empty() {
         let total = there.len();
-        warnings.push(format!("{name} applies to none of the {total} pods as they are now"));
+        warnings.push(format!("{name} applies to none of the {total} current pods"));
         let series = answer.series.iter().filter(|series| there.contains(&*series.labels.pod));
         interval = middle_spacing(series).unwrap_or_default();
     }
@@ -59,19 +59,19 @@ pub fn preflight(
         if known == 0 {
             let total = pods.len();
             return Err(format!(
-                "Prometheus has no series {metric} of any of the {total} pods, so {name} could tell nothing: is the \
-                 metric kept, is it this cluster's server, does a label such as cluster have to be given, or are labels \
-                 called otherwise (--prometheus-label-names)?"
+                "Prometheus has no {metric} series for any of the {total} pods, which {name} requires: check that \
+                 this server scrapes this cluster and keeps the metric, and whether --prometheus-label or \
+                 --prometheus-label-names is needed"
             ));
         }
         if known < pods.len() {
             let (total, missing) = (pods.len(), pods.len() - known);
-            warnings.push(format!("Prometheus has no series {metric} of {missing} of {total} pods"));
+            warnings.push(format!("Prometheus has no {metric} series for {missing} of {total} pods"));
         }
         let Some(middle) = middle_spacing(series.into_iter()) else {
             let window = humantime::format_duration(window(policy));
             return Err(format!(
-                "every series {metric} has a single point in {window}: the pods are too young, or the scrape interval is too long"
+                "every {metric} series has only one sample in {window}: the pods are too new, or the scrape interval is too long"
             ));
         };
         interval = interval.max(middle);
@@ -115,7 +115,7 @@ pub fn refuse_short_windows(policy: &AnalysisPolicy, interval: Duration) -> Resu
         format!("the counters lag up to {} behind (--collection-lag)", text(policy.collection_lag))
     };
     Err(format!(
-        "a lookback of {} is too short: {why}, and four times that is needed; use --lookback {} or more",
+        "a lookback of {} is too short: {why}, and the window must be four times that; use --lookback {} or more",
         text(policy.lookback),
         text(least)
     ))

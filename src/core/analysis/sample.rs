@@ -141,14 +141,14 @@ impl fmt::Display for State {
             Self::Idle => f.write_str("idle"),
             Self::NoSeries => f.write_str("no series in Prometheus"),
             Self::NoNumerator => f.write_str("only one of the two metrics is ingested"),
-            Self::Stale { seconds } => write!(f, "stale: nothing new for {seconds}s"),
+            Self::Stale { seconds } => write!(f, "stale: no update for {seconds}s"),
             Self::TooFewSamples { samples: 1 } => f.write_str("too few samples: 1"),
             Self::TooFewSamples { samples } => write!(f, "too few samples: {samples}"),
-            Self::TooFewPeriods { periods } => write!(f, "worked in too few periods: {periods}"),
-            Self::Restarted => f.write_str("started inside the window"),
+            Self::TooFewPeriods { periods } => write!(f, "too few active periods: {periods}"),
+            Self::Restarted => f.write_str("started during the window"),
             Self::NotApplicable => f.write_str("not applicable"),
             Self::Gone => f.write_str("gone"),
-            Self::Ambiguous { series } => write!(f, "{series} where one was expected: several clusters?"),
+            Self::Ambiguous { series } => write!(f, "{series} series instead of one: several clusters?"),
         }
     }
 }

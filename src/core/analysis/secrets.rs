@@ -126,19 +126,17 @@ impl PrometheusSource {
 
     /// The warning for inline secrets, naming the flags that read them from files.
     pub fn warning(&self) -> Option<String> {
-        let flags = self.redacted().flags("--prometheus-header-file NAME=FILE where the server takes it as a header");
+        let flags = self.redacted().flags("--prometheus-header-file NAME=FILE if the server accepts it as a header");
         let is_typed = *self != self.redacted();
         is_typed.then(|| {
             let flags = flags.join(", ");
-            format!(
-                "a password or token for Prometheus is used for this run only and is not stored; from a file: {flags}"
-            )
+            format!("the Prometheus password or token is not stored with the run; to read it from a file, use {flags}")
         })
     }
 
     /// The flags that must supply the redacted secrets; empty if none is missing.
     pub fn missing(&self) -> Vec<String> {
-        self.flags("--prometheus-url with its whole query")
+        self.flags("--prometheus-url with its full query string")
     }
 
     /// `for_query` is the hint for a secret in the URL's query, which no flag reads from a file.

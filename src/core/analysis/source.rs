@@ -92,7 +92,7 @@ impl LabelNames {
             begins && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
         };
         let bad = [&self.namespace, &self.pod, &self.container].into_iter().find(|name| !is_label(name))?;
-        Some(format!("{bad:?} is no name of a label"))
+        Some(format!("{bad:?} is not a valid label name"))
     }
 }
 
@@ -108,7 +108,7 @@ impl FromStr for LabelNames {
                 "namespace" => &mut names.namespace,
                 "pod" => &mut names.pod,
                 "container" => &mut names.container,
-                _ => return Err("write LABEL=NAME for namespace, pod or container".to_owned()),
+                _ => return Err("expected LABEL=NAME, where LABEL is namespace, pod or container".to_owned()),
             };
             name.trim().clone_into(known);
         }
@@ -137,7 +137,7 @@ pub struct ServiceRef {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("this is not a service: write NAMESPACE/NAME:PORT, with https: before it when it speaks TLS")]
+#[error("invalid service: expected NAMESPACE/NAME:PORT, prefixed with https: for TLS")]
 pub struct ServiceRefError;
 
 impl FromStr for ServiceRef {
@@ -229,9 +229,9 @@ mod tests {
     #[rstest]
     #[case("pod=kubernetes_pod_name", Ok(("namespace", "kubernetes_pod_name", "container")))]
     #[case("namespace=ns,pod=exported_pod, container=name", Ok(("ns", "exported_pod", "name")))]
-    #[case("pods=x", Err("write LABEL=NAME for namespace, pod or container"))]
-    #[case("pod", Err("\"\" is no name of a label"))]
-    #[case("pod=a-b", Err("\"a-b\" is no name of a label"))]
+    #[case("pods=x", Err("expected LABEL=NAME, where LABEL is namespace, pod or container"))]
+    #[case("pod", Err("\"\" is not a valid label name"))]
+    #[case("pod=a-b", Err("\"a-b\" is not a valid label name"))]
     fn labels_by_other_names(#[case] text: &str, #[case] want: Result<(&str, &str, &str), &str>) {
         let names = text.parse::<LabelNames>();
         let names = names.as_ref().map(|names| (&*names.namespace, &*names.pod, &*names.container));

@@ -48,30 +48,27 @@ pub enum Why {
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NothingLeft => f.write_str("no canary pod is left to be measured"),
+            Self::NothingLeft => f.write_str("no canary pod is left to measure"),
             Self::Unknown { unknown, expected } => {
-                write!(f, "{unknown} of {expected} canary pods are unknown, and their values would decide")
+                write!(f, "{unknown} of {expected} canary pods have no data, which could change the result")
             }
             Self::TooFewKnown { known, expected } => {
-                write!(f, "only {known} of {expected} canary pods are known, 80 % are needed")
+                write!(f, "only {known} of {expected} canary pods have data; 80 % are required")
             }
-            Self::NoLoad { idle, expected } => write!(f, "{idle} of {expected} canary pods had nothing to do"),
+            Self::NoLoad { idle, expected } => write!(f, "{idle} of {expected} canary pods were idle"),
             Self::NoControl { pods: 1 } => {
-                f.write_str("1 canary pod is above the threshold, and there is no control group to hold it against")
+                f.write_str("1 canary pod is above the threshold, but there is no control group")
             }
             Self::NoControl { pods } => {
-                write!(
-                    f,
-                    "{pods} canary pods are above the threshold, and there is no control group to hold them against"
-                )
+                write!(f, "{pods} canary pods are above the threshold, but there is no control group")
             }
             Self::NodeContended => {
-                f.write_str("canary and control pods alike used much less CPU than before: a pass would mean nothing")
+                f.write_str("CPU usage fell sharply in both canary and control pods: node contention or lower load")
             }
             Self::EverybodyMoved => {
-                f.write_str("the control group rose above the threshold too: the change is not to blame, or not alone")
+                f.write_str("the control group rose above the threshold too: the resize may not be the cause")
             }
-            Self::PartialAnswer => f.write_str("the server says that its answer may be partial"),
+            Self::PartialAnswer => f.write_str("Prometheus warned that the result may be partial"),
         }
     }
 }

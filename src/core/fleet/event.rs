@@ -236,9 +236,11 @@ impl Outcome {
                 Stop::TimedOut => ("out of time", String::new()),
                 Stop::SupersedeWished { by } => ("taken over", format!("by {by}")),
                 Stop::LostLock { holder, became } => {
-                    ("taken over", became.clone().unwrap_or_else(|| format!("{holder} holds it now")))
+                    ("taken over", became.clone().unwrap_or_else(|| format!("now held by {holder}")))
                 }
-                Stop::Inconclusive { evaluator, message } => ("held", format!("{evaluator} could not tell: {message}")),
+                Stop::Inconclusive { evaluator, message } => {
+                    ("held", format!("{evaluator} was inconclusive: {message}"))
+                }
                 Stop::Refused { message } => ("stopped", message.clone()),
             },
         };

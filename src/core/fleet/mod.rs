@@ -40,7 +40,7 @@ impl FromStr for Parallel {
         match text.parse() {
             _ if text == "auto" => Ok(Self::Auto),
             Ok(count @ 1..) => Ok(Self::Count(count)),
-            _ => Err("write how many workloads, 1 or more, or auto".to_owned()),
+            _ => Err("expected a positive number of workloads, or auto".to_owned()),
         }
     }
 }
@@ -75,7 +75,7 @@ impl FromStr for MaxFailed {
             Some(percent) => percent.parse().ok().filter(|percent| *percent <= 100).map(Self::Percent),
             None => text.parse().ok().map(Self::Count),
         };
-        parsed.ok_or_else(|| "write a number of workloads such as 5, or a share such as 5%, at most 100%".to_owned())
+        parsed.ok_or_else(|| "expected a number such as 5, or a percentage up to 100% such as 5%".to_owned())
     }
 }
 

@@ -16,7 +16,7 @@ impl FromStr for Waves {
     fn from_str(text: &str) -> Result<Self, String> {
         let names = text.split(',').map(str::trim).collect::<Vec<_>>();
         if names.iter().any(|name| name.is_empty()) {
-            return Err("write contexts such as staging,eu, or shares of the workloads such as 10%,100%".to_owned());
+            return Err("expected contexts such as staging,eu, or percentages such as 10%,100%".to_owned());
         }
         if names.iter().any(|name| name.parse::<Share>().is_err()) {
             return Ok(Self::Contexts(names.into_iter().map(str::to_owned).collect()));

@@ -80,7 +80,7 @@ impl Found {
         let mut out = Vec::new();
         let span = short(self.span);
         if self.covered.is_zero() {
-            return vec![(true, format!("there is no data of the last {span}: nobody knows what it used"))];
+            return vec![(true, format!("no data for the last {span}: usage is unknown"))];
         }
         out.push(self.memory_sentence());
         out.extend(self.cpu_sentence(Key::LimitsCpu, self.above_limit));
@@ -88,7 +88,7 @@ impl Found {
         out.push(self.ends());
         let missing = self.span.saturating_sub(self.covered);
         if missing.as_secs_f64() > self.span.as_secs_f64() * GAP {
-            out.push((true, format!("for {} of {span} there is no data", short(missing))));
+            out.push((true, format!("no data for {} of {span}", short(missing))));
         }
         out.sort_by_key(|(warns, _)| !warns);
         out
@@ -103,7 +103,7 @@ impl Found {
             Some(count) => format!("{count} {many}"),
         };
         let restarts = count(self.restarts, "restart", "restarts");
-        let kills = count(self.oom_kills, "pod killed for memory", "pods killed for memory");
+        let kills = count(self.oom_kills, "OOM-killed pod", "OOM-killed pods");
         (self.oom_kills.is_some_and(|kills| kills > 0), format!("{restarts}, {kills}"))
     }
 
@@ -113,7 +113,7 @@ impl Found {
         let reached = format!("its memory reached {} in pod {}{when}", Key::LimitsMemory.show(peak.value), peak.pod);
         match self.given(Key::LimitsMemory).map(|limit| Key::LimitsMemory.show(limit)) {
             Some(limit) if self.risk() == Risk::Memory => {
-                (true, format!("{reached}: above the new limit of {limit}, it would have been killed"))
+                (true, format!("{reached}: above the new limit of {limit}, it would have been OOM-killed"))
             }
             Some(limit) => (false, format!("{reached}, the new limit is {limit}")),
             None => (false, reached),
@@ -171,14 +171,14 @@ mod tests {
     #[rstest]
     #[case::quiet(week(), false, "its memory reached 100Mi in pod web-1, the new limit is 128Mi")]
     #[case::memory(Found { memory: Some(Peak { value: 200 << 20, pod: "web-1".into(), at: None }), ..week() }, true,
-        "its memory reached 200Mi in pod web-1: above the new limit of 128Mi, it would have been killed")]
+        "its memory reached 200Mi in pod web-1: above the new limit of 128Mi, it would have been OOM-killed")]
     #[case::cpu(Found { above_limit: Some(13), cpu: Some(Peak { value: 400, pod: "web-1".into(), at: None }), ..week() }, true,
         "its CPU was above the new limit of 250m in 13 of 2016 samples, at most 400m")]
-    #[case::killed(Found { restarts: Some(3), oom_kills: Some(1), ..week() }, true, "3 restarts, 1 pod killed for memory")]
-    #[case::gap(Found { covered: Duration::from_hours(140), ..week() }, true, "for 1d 4h of 7d there is no data")]
+    #[case::killed(Found { restarts: Some(3), oom_kills: Some(1), ..week() }, true, "3 restarts, 1 OOM-killed pod")]
+    #[case::gap(Found { covered: Duration::from_hours(140), ..week() }, true, "no data for 1d 4h of 7d")]
     #[case::unmeasured(Found { memory: None, ..week() }, true, "its memory was not measured")]
     #[case::nothing(Found { covered: Duration::ZERO, ..week() }, true,
-        "there is no data of the last 7d: nobody knows what it used")]
+        "no data for the last 7d: usage is unknown")]
     fn the_worst_comes_first(#[case] found: Found, #[case] warns: bool, #[case] sentence: &str) {
         assert_eq!(found.sentences()[0], (warns, sentence.to_owned()));
     }

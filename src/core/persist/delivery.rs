@@ -51,9 +51,9 @@ impl Delivery {
     /// When the tool next applies the manifest, as a phrase.
     pub const fn next(self) -> &'static str {
         match self {
-            Self::Flux => "the next sync of Flux",
-            Self::ArgoCd => "the next sync of Argo CD",
-            Self::Helm => "the next upgrade of its Helm release",
+            Self::Flux => "the next Flux sync",
+            Self::ArgoCd => "the next Argo CD sync",
+            Self::Helm => "the next Helm upgrade",
         }
     }
 

@@ -45,12 +45,10 @@ pub enum Decision {
 /// Why this workload cannot be persisted, whatever the values.
 pub fn refusal(kind: WorkloadKind, template: &Template) -> Option<String> {
     if kind == WorkloadKind::ReplicaSet {
-        return Some("a ReplicaSet has no rollout that could carry the values: persist its Deployment".to_owned());
+        return Some("a ReplicaSet does not roll out template changes: persist its Deployment".to_owned());
     }
     if kind == WorkloadKind::Job {
-        return Some(
-            "the template of a Job never changes: put the values into the manifest of the next one".to_owned(),
-        );
+        return Some("a Job's template is immutable: set the values in the next Job's manifest".to_owned());
     }
     if let Some(belongs) = template.owner.as_ref().and_then(Owner::belongs) {
         return Some(format!("it {belongs}"));
@@ -69,7 +67,7 @@ pub fn decide(order: &Order, template: &Template, new_pod: Option<&Template>, in
         let same = installed.iter().find(|policy| policy.form == form && policy.uid == order.uid);
         same.and_then(|policy| policy.blocks.as_ref())
     };
-    let missing = || Decision::Refused("a container of the recommendation is not in the template".to_owned());
+    let missing = || Decision::Refused("a container in the recommendation is not in the template".to_owned());
     let Some(blocks) =
         Blocks::new(template, &with_proven(&order.target, &order.proven, template), before(Form::Template))
     else {
@@ -83,8 +81,7 @@ pub fn decide(order: &Order, template: &Template, new_pod: Option<&Template>, in
         drafts.push(Draft::new(Form::Warning, order, &blocks));
     }
     if let Some(pod) = new_pod.filter(|_| order.mode == Persist::Pods) {
-        let Some(blocks) = Blocks::new(pod, &with_proven(&order.target, &order.proven, pod), before(Form::Pods))
-        else {
+        let Some(blocks) = Blocks::new(pod, &with_proven(&order.target, &order.proven, pod), before(Form::Pods)) else {
             return missing();
         };
         if !blocks.want.is_empty() {

@@ -184,7 +184,7 @@ pub fn note(workload: &WorkloadView) -> Option<String> {
     // A Job's template is immutable.
     let owner = found(workload).filter(|owner| owner.writes.is_none() && reference.kind != WorkloadKind::Job);
     let Owner { group, kind, name, .. } = owner?;
-    Some(format!("{reference} belongs to {kind} {name} ({group}), whose controller may write its template anew"))
+    Some(format!("{reference} belongs to {kind} {name} ({group}), whose controller may overwrite its template"))
 }
 
 #[cfg(test)]

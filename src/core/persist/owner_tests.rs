@@ -58,7 +58,7 @@ fn who_owns_a_workload(#[case] references: &[(&str, &str, &str, bool)], #[case] 
 fn an_unknown_owner_is_told() {
     let mut workload = testing::workload("");
     workload.rivals = owned("api", &[("example.com/v1", "Widget", "w", true)]).map(Rival::Owner).into_iter().collect();
-    let want = "deployment/api belongs to Widget w (example.com), whose controller may write its template anew";
+    let want = "deployment/api belongs to Widget w (example.com), whose controller may overwrite its template";
     assert_eq!(note(&workload).as_deref(), Some(want));
     assert_eq!(objection(&workload), None);
     workload.reference.kind = WorkloadKind::Job;

@@ -115,21 +115,19 @@ impl Role {
     /// The policy's effect, as a predicate that follows its name.
     pub const fn sentence(self) -> &'static str {
         match self {
-            Self::Orphaned => "does nothing: the workload that it was made for is gone",
+            Self::Orphaned => "does nothing: its workload no longer exists",
             Self::Unbound => "does nothing: it has no binding",
             Self::OptedOut => "does nothing: the workload is annotated kapr.dev/persist=off",
-            Self::Unreadable => "somebody changed its text: what it does is not known",
-            Self::Waiting => "carries the values into the template at the next change that happens anyway",
-            Self::Keeping => {
-                "keeps the values: the manifest that was applied last has others, and would bring them back"
-            }
-            Self::PerhapsKeeping => "keeps the values, unless the manifest has them by now",
+            Self::Unreadable => "was edited: its effect is unknown",
+            Self::Waiting => "writes the values into the template at its next update",
+            Self::Keeping => "keeps the values, which the last applied manifest would revert",
+            Self::PerhapsKeeping => "keeps the values, unless the manifest already has them",
             Self::Needless => "does nothing: the manifest has the values",
-            Self::Yielding => "leaves the template alone: it has values of somebody's own",
-            Self::Serving => "gives new pods the values, until the template changes",
-            Self::Served => "does nothing: the template has changed since, and new pods get what it says",
-            Self::Warning => "tells whoever changes the workload with kubectl what the policy for the template does",
-            Self::Pointless => "does nothing: there is no policy in use that it could tell of",
+            Self::Yielding => "does not change the template, which has user-set values",
+            Self::Serving => "sets the values on new pods until the template changes",
+            Self::Served => "does nothing: the template was updated, and new pods get its values",
+            Self::Warning => "warns kubectl users about what the template policy does",
+            Self::Pointless => "does nothing: there is no active policy to warn about",
         }
     }
 }

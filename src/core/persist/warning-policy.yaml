@@ -1,5 +1,5 @@
-# Says at kubectl time what the policy of the same name does to the template. Never denies (validationActions: [Warn]).
-# It sees the object after mutation, so it cannot see what the user sent; it can say what the template carries now.
+# Warns kubectl users about what the mutating policy of the same name does. Never denies (validationActions: [Warn]).
+# It sees the object after mutation, so it reports the resulting template, not what the user sent.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -30,7 +30,7 @@ spec:
     expression: "!request.userInfo.username.startsWith('system:')"
   - name: not-a-probe              # kapr's own dry runs
     expression: "!has(object.spec.template.metadata.annotations) || !('kapr.dev/probe' in object.spec.template.metadata.annotations)"
-  # the template changes, or nothing changes at all (what a held manifest looks like after mutation); not scale, labels, annotations
+  # a template change, or no change at all (a stale manifest after mutation); not scaling, labels or annotations
   - name: deploy-or-held
     expression: >-
       object.spec.template != oldObject.spec.template

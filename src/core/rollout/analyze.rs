@@ -157,14 +157,14 @@ fn conclude(progress: &Progress, decision: Decision, out: &mut Out) -> Next {
     match decision {
         Decision::Pass { skipped } => {
             let unused =
-                |evaluator| warning(format!("{evaluator} does not apply to any pod of this step: it judged nothing"));
+                |evaluator| warning(format!("{evaluator} does not apply to any pod of this step and was skipped"));
             out.events.extend(skipped.into_iter().map(unused));
             Next::Pass
         }
         Decision::Fail { evaluator } => Next::Fail(failure(progress, evaluator)),
         Decision::Inconclusive { evaluator, why, action } => match action {
             OnInconclusive::Continue => {
-                out.events.push(warning(format!("{evaluator} could not tell ({why}); --on-inconclusive=continue")));
+                out.events.push(warning(format!("{evaluator} was inconclusive ({why}); --on-inconclusive=continue")));
                 Next::Pass
             }
             OnInconclusive::Rollback => Next::Fail(Cause::Inconclusive { evaluator, message: why }),
@@ -252,7 +252,7 @@ fn sentence(look: &Look) -> String {
     for (i, pod) in failing.iter().take(NAMED).enumerate() {
         let _ = write!(out, "{} {} {}", if i == 0 { ":" } else { "," }, pod.sample.name, pod.sample.state);
         if let Some(line) = pod.line {
-            let _ = write!(out, " (line {line:.2})");
+            let _ = write!(out, " (cutoff {line:.2})");
         }
     }
     if failing.len() > NAMED {

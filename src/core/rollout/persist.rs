@@ -76,14 +76,13 @@ pub(super) fn is_restored(rollout: &mut Rollout, observation: &Observation<'_>, 
         // If the values reached the template meanwhile, the next command that observes this records it.
         Some(Kept::Waiting | Kept::Carried) => {
             out.entries.push(Entry::PersistenceRestored);
-            let message = format!("revision {revision} is kept by its admission policy again, as before this run");
+            let message = format!("restored the admission policy of revision {revision}");
             (Stands::Back, Level::Info, message)
         }
         Some(Kept::Failed { message, left }) => {
-            let is = if *left { "may not be" } else { "is not" };
+            let is = if *left { "may no longer be" } else { "is no longer" };
             let message = format!(
-                "revision {revision} was kept before this run, and {is} any more: {message}; a rollout of its values with \
-                 --persist keeps them again"
+                "revision {revision} {is} persisted: {message}; to restore it, roll out its values with --persist"
             );
             (Stands::Lost, Level::Warning, message)
         }

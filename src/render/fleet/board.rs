@@ -48,12 +48,12 @@ impl Row {
                 self.says.clear();
             }
             RunEvent::StepAtTarget { .. } => "pausing".clone_into(&mut self.says),
-            RunEvent::AnalysisStarted { .. } => "being judged".clone_into(&mut self.says),
+            RunEvent::AnalysisStarted { .. } => "analyzing".clone_into(&mut self.says),
             RunEvent::RollbackStarted { cause, .. } => {
                 (self.is_undoing, self.says) = (true, text::clean(&cause.to_string()).into_owned());
             }
             RunEvent::Waiting { on: Some(on) } if !self.is_undoing => {
-                self.says = format!("waits {}", wording::waiting_for(on));
+                self.says = format!("waiting {}", wording::waiting_for(on));
             }
             RunEvent::Waiting { .. }
             | RunEvent::Pod(_)
@@ -81,7 +81,7 @@ impl Board {
         let mut line = Line::new().with(Paint::Good, "█".repeat(full)).with(Paint::Faint, "░".repeat(BAR - full));
         line.add(Paint::Strong, format!(" {over} of {}", text::plural(all, "workload")));
         let at_work = self.rows.iter().filter(|row| row.is_at_work()).count();
-        line.add(Paint::Plain, format!(" · {at_work} at work"));
+        line.add(Paint::Plain, format!(" · {at_work} running"));
         let bad = self.bad().count();
         if bad > 0 {
             line.add(Paint::Plain, " · ");
@@ -136,7 +136,7 @@ impl Picture for Board {
             }
             Event::Of { member, event } => self.rows[*member].apply(at, event),
             Event::Ended { member, outcome } => self.rows[*member].ended = Some((at, outcome.clone())),
-            Event::Spent => self.notice = Some("more have failed than may: nothing new begins".to_owned()),
+            Event::Spent => self.notice = Some("--max-failed exceeded: not starting more workloads".to_owned()),
             Event::Notice(message) => self.notice = Some(text::clean(message).into_owned()),
             Event::Total(_) => {}
         }
@@ -150,7 +150,7 @@ impl Picture for Board {
                 Line::new().with(Paint::Attention, look::WARNING).with(Paint::Plain, format!(" {notice}"))
             }),
         );
-        let foot = Line::new().with(Paint::Faint, "Ctrl-C stops safely; the same command again goes on");
+        let foot = Line::new().with(Paint::Faint, "Ctrl-C stops safely; rerun the command to resume");
         let room = height.saturating_sub(lines.len() + 1);
         let at_work = (0..self.rows.len()).filter(|index| self.rows[*index].is_at_work()).collect::<Vec<_>>();
         let bad = self.bad().collect::<Vec<_>>();

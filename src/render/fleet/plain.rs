@@ -45,7 +45,7 @@ impl Plain {
         match event {
             RunEvent::Started(started) => {
                 self.steps[member] = started.steps.len();
-                let taken_up = if started.resumed { ", taken up where it stopped" } else { "" };
+                let taken_up = if started.resumed { ", resumed" } else { "" };
                 let changes = self.members[member].changes.join("; ");
                 let pods = text::plural(started.eligible, "pod");
                 Some(("begin", format!("run {}, {pods}, {}{taken_up}", started.run, text::clean(&changes))))
@@ -82,9 +82,7 @@ impl Reporter<Event> for Plain {
                 let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
                 (Some(*member), Some(("end", text::clean(&format!("{}{reason}", outcome.outcome)).into_owned())))
             }
-            Event::Spent => {
-                (None, Some(("fleet", "more workloads have failed than may: nothing new begins".to_owned())))
-            }
+            Event::Spent => (None, Some(("fleet", "--max-failed exceeded: not starting more workloads".to_owned()))),
             Event::Notice(message) => (None, Some(("fleet", text::clean(message).into_owned()))),
             Event::Total(_) => (None, None),
         };

@@ -66,7 +66,7 @@ impl Summary {
         match reasons.count().saturating_sub(NAMED) {
             0 => {}
             more => {
-                let _ = writeln!(text, "and {more} more: -o json has all reasons, and so has kubectl kapr history");
+                let _ = writeln!(text, "and {more} more: see -o json or kubectl kapr history for all reasons");
             }
         }
         // Downtime matters only beforehand; untested startup also afterwards.
@@ -89,7 +89,7 @@ impl Summary {
             _ => (look::BAD, Paint::Bad),
         };
         let mut words = match good {
-            _ if total.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{all} looked at"),
+            _ if total.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{all} checked"),
             _ if good == total.items.len() => format!("{all} done"),
             _ => format!("{good} of {all} done"),
         };
@@ -133,7 +133,7 @@ fn next(total: &Total, has_contexts: bool) -> String {
         add("to see why", &on("history", item));
     }
     if first(&["not tried", "interrupted", "out of time"]).is_some() {
-        add("to go on", "the same command again");
+        add("to resume", "rerun the same command");
     }
     text
 }

@@ -121,7 +121,7 @@ impl Chart {
         let (canary, control) = (dots(|tally| tally.mean, true), dots(|tally| tally.mean, false));
         let name = &signal.evaluator;
         let (title, about) = meaning(name).map_or_else(
-            || ((words.quote)(name), "What this query of your own gave.".to_owned()),
+            || ((words.quote)(name), "The result of your custom query.".to_owned()),
             |(title, about)| (title.to_owned(), about.to_owned()),
         );
         let grid = scale.grid().into_iter().map(Decimal::millionths);
@@ -186,7 +186,7 @@ fn value(signal: &Signal, tally: &Tally) -> String {
         _ if tally.is_empty() => "no pods".to_owned(),
         Some(mean) => format!("{} ({})", reading(&signal.evaluator, mean), plural(tally.pods, "pod")),
         None if tally.states.contains_key("Idle") => "idle".to_owned(),
-        None => "not known".to_owned(),
+        None => "unknown".to_owned(),
     }
 }
 
@@ -205,8 +205,8 @@ fn text(signal: &Signal, title: &str) -> String {
     let Some((_, last)) = signal.looks.last() else { return String::new() };
     let failed = signal.looks.iter().filter(|(_, look)| look_line::verdict(look) == "Fail").count();
     format!(
-        "{title} in {}. At the last one, pods with the new values: {}; unchanged pods: {}; threshold: {}. {failed} of them failed. The table below has every look.",
-        plural(signal.looks.len(), "look"),
+        "{title} in {}. In the last one, pods with the new values: {}; unchanged pods: {}; threshold: {}. {failed} of them failed. The table below lists them all.",
+        plural(signal.looks.len(), "measurement"),
         value(signal, &last.canary),
         value(signal, &last.control),
         reading(&signal.evaluator, last.threshold),

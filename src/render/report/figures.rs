@@ -53,9 +53,9 @@ impl Figure {
 
     fn new(name: &'static str, sides: [Option<u64>; 2], beyond: Option<i64>, show: fn(u64) -> String) -> Self {
         let [before, after] = sides;
-        let side = |amount: Option<u64>| amount.map_or_else(|| "none asked for".to_owned(), show);
+        let side = |amount: Option<u64>| amount.map_or_else(|| "none requested".to_owned(), show);
         let difference = match beyond {
-            None => "nothing asked for".to_owned(),
+            None => "no requests".to_owned(),
             Some(0) => "unchanged".to_owned(),
             Some(beyond) => {
                 format!("{} {}", show(beyond.unsigned_abs()), if beyond < 0 { "freed" } else { "added" })
@@ -107,9 +107,9 @@ pub const fn setting(key: Key) -> &'static str {
 /// An evaluator's title and description.
 pub fn meaning(evaluator: &str) -> Option<(&'static str, &'static str)> {
     Some(match evaluator {
-        cpu_throttling::NAME => ("CPU throttling", "How much of the time the CPU limit held the pods back."),
-        cpu_pressure::NAME => ("CPU pressure", "How much of the time work in the pods had to wait for CPU."),
-        memory_headroom::NAME => ("Memory in use", "The most memory that was in use, as a share of the limit."),
+        cpu_throttling::NAME => ("CPU throttling", "The share of time in which the CPU limit throttled the pods."),
+        cpu_pressure::NAME => ("CPU pressure", "The share of time in which tasks in the pods waited for CPU."),
+        memory_headroom::NAME => ("Memory in use", "Peak memory usage as a share of the limit."),
         _ => return None,
     })
 }

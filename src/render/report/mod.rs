@@ -107,22 +107,22 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
     let mut notes = Vec::new();
     if totals.changed > 0 {
         notes.push(
-            "Counted are the requests of the containers that were resized, as the runs left them. Requests are what a cluster has to keep free for pods."
+            "Totals are the requests of the resized containers at the end of each run. Requests are the capacity that a cluster reserves for pods."
                 .to_owned(),
         );
     } else if let (Place::Workload, [one]) = (&report.place, &report.accounts[..]) {
         notes.push(match &one.effect {
-            Effect::Unknown(why) => format!("There is no sum: {}.", reason(*why)),
-            Effect::Changed(_) | Effect::Unchanged => "The pods ask for the same as before.".to_owned(),
+            Effect::Unknown(why) => format!("No total: {}.", reason(*why)),
+            Effect::Changed(_) | Effect::Unchanged => "The pods' requests are unchanged.".to_owned(),
         });
     } else {
-        notes.push("No workload has new values, so there is no sum.".to_owned());
+        notes.push("No workload has new values, so there is no total.".to_owned());
     }
     if report.place != Place::Workload {
-        notes.push("Of each workload, the last run is counted. Earlier ones are in its details.".to_owned());
+        notes.push("Only the last run of each workload is counted. Earlier runs are in its details.".to_owned());
     }
     if report.place != Place::Workload && totals.unknown > 0 {
-        notes.push(format!("{} not in the sums: the table says why.", was(totals.unknown)));
+        notes.push(format!("{} not in the totals; see the table for the reason.", was(totals.unknown)));
     }
     notes.extend(report.prices.as_ref().map(priced));
     notes

@@ -122,7 +122,7 @@ impl Section {
     /// Adds the total number of steps if not all were started.
     fn with_steps_of(mut self, all: usize) -> Self {
         if self.bars.len() < all {
-            self.facts.push(("Steps", format!("{} of {all} were begun", self.bars.len())));
+            self.facts.push(("Steps", format!("{} of {all} started", self.bars.len())));
         }
         self
     }
@@ -151,7 +151,7 @@ fn place(account: &Account, report: &Report, words: Words) -> String {
 
 fn resume(account: &Account) -> Option<Advice> {
     let command = account.resume.as_deref()?;
-    Some(("It can go on from where it stands:".to_owned(), Some(plain(command))))
+    Some(("To resume the run:".to_owned(), Some(plain(command))))
 }
 
 /// The text shown in place of totals.
@@ -199,10 +199,10 @@ fn settings(account: &Account, words: Words) -> Vec<String> {
 fn pod(row: &PodRow, account: &Account, words: Words) -> Row {
     let (step, left) = match row.fate {
         Fate::Taken { step } => (share(account, step), ""),
-        Fate::Released => ("–".to_owned(), "not taken by this run"),
-        Fate::Skipped => ("–".to_owned(), "left out: no room on its node"),
-        Fate::Evicted => ("–".to_owned(), "evicted: another pod took its place"),
-        Fate::Foreign => ("–".to_owned(), "left alone: somebody else changed it"),
+        Fate::Released => ("–".to_owned(), "released by this run"),
+        Fate::Skipped => ("–".to_owned(), "skipped: not enough node capacity"),
+        Fate::Evicted => ("–".to_owned(), "evicted and replaced"),
+        Fate::Foreign => ("–".to_owned(), "excluded: changed by another client"),
     };
     let show = |at: usize, value: Option<u64>| {
         value.map_or_else(|| "none".to_owned(), |value| account.wanted[at].key.show(value))
@@ -216,12 +216,12 @@ fn pod(row: &PodRow, account: &Account, words: Words) -> Row {
     Row {
         name: (words.quote)(&row.name),
         step,
-        note: if left.is_empty() && row.now == Now::Gone { "gone since" } else { left },
+        note: if left.is_empty() && row.now == Now::Gone { "since deleted" } else { left },
         values: settings(account, words).into_iter().zip(values).collect(),
         restarts: match &row.now {
             Now::Seen { restarts: 0, .. } => "none".to_owned(),
             Now::Seen { restarts, .. } => restarts.to_string(),
-            Now::Gone | Now::Unread => "not known".to_owned(),
+            Now::Gone | Now::Unread => "unknown".to_owned(),
         },
     }
 }
@@ -234,7 +234,7 @@ fn facts(account: &Account, now: Timestamp, words: Words) -> Vec<(&'static str, 
     let mut facts = vec![
         ("Workload", (words.quote)(&account.workload.to_string())),
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
-        ("Began", minute(run.at)),
+        ("Started", minute(run.at)),
         ("Ended", ended),
         ("Checks", evidence::lines(account.checks).join(", ")),
         ("By", (words.quote)(&run.by)),
@@ -243,7 +243,7 @@ fn facts(account: &Account, now: Timestamp, words: Words) -> Vec<(&'static str, 
         run.takeovers.iter().map(|next| ("Taken over", format!("{}, {}", (words.quote)(&next.by), minute(next.at)))),
     );
     let made_room = Some(&run.preempted).filter(|pods| !pods.is_empty());
-    facts.extend(made_room.map(|pods| ("Made room", (words.quote)(&wording::made_room(pods)))));
+    facts.extend(made_room.map(|pods| ("Preemption", (words.quote)(&wording::made_room(pods)))));
     facts.extend(run.started.reason.as_deref().map(|reason| ("Reason", (words.quote)(reason))));
     facts.push(("Values from", (words.quote)(&run.started.origin)));
     facts.push(("Program", format!("kubectl-kapr {}", (words.quote)(&run.started.program))));

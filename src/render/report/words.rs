@@ -30,12 +30,12 @@ pub fn minute(at: Timestamp) -> String {
 pub const fn standing(standing: Standing) -> (&'static str, &'static str) {
     match standing {
         Standing::Done => ("✔", "Done"),
-        Standing::Undone => ("↩", "Put back"),
-        Standing::NeedsHelp => ("✖", "Needs help"),
-        Standing::Halted => ("‖", "Stopped half-way"),
-        Standing::UnderWay => ("…", "Under way"),
-        Standing::Aborted => ("■", "Ended early"),
-        Standing::Superseded => ("→", "Replaced"),
+        Standing::Undone => ("↩", "Rolled back"),
+        Standing::NeedsHelp => ("✖", "Needs attention"),
+        Standing::Halted => ("‖", "Stopped"),
+        Standing::UnderWay => ("…", "In progress"),
+        Standing::Aborted => ("■", "Aborted"),
+        Standing::Superseded => ("→", "Superseded"),
     }
 }
 
@@ -63,9 +63,9 @@ impl Words {
         let (name, run) = (self.name(account), &account.chapter.summary);
         let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
         let held = |change: &Change| match asks(change) {
-            Some(asks) => format!("When it ended, the {} of {name} asked for {asks}.", plural(change.pods, "pod")),
+            Some(asks) => format!("When it ended, the {} of {name} requested {asks}.", plural(change.pods, "pod")),
             None => format!(
-                "When it ended, the {} of {name} had new limits; what they asked for was the same as before.",
+                "When it ended, the {} of {name} had new limits; their requests were unchanged.",
                 plural(change.pods, "pod")
             ),
         };
@@ -81,28 +81,31 @@ impl Words {
             (Standing::Done, _) => format!("The new values of {name} passed every step."),
             (Standing::Undone, _) if matches!(account.chapter.cause(), Some(Cause::Asked { .. })) => {
                 let proven = if account.chapter.was_proven() { "had passed every step, and " } else { "" };
-                format!("The change of {name} {proven}was taken back because somebody asked for it. {BACK}")
+                format!("The change of {name} {proven}was rolled back on request. {BACK}")
             }
-            (Standing::Undone, _) => format!("The change of {name} did not work out and was taken back. {BACK}"),
+            (Standing::Undone, _) => format!("The change of {name} did not pass and was rolled back. {BACK}"),
             (Standing::NeedsHelp, _) => format!(
-                "The change of {name} failed, and {} could not be put back: somebody has to look at {}.",
+                "The change of {name} failed, and {} could not be restored: check {}.",
                 plural(run.not_restored.len(), "pod"),
                 self.some(run.not_restored.iter().map(AsRef::as_ref))
             ),
             (Standing::Aborted, Effect::Changed(change)) => format!(
-                "The change of {name} was ended early. {} Pods that it had not reached are as they were.",
+                "The change of {name} was aborted. {} Pods that it had not reached are unchanged.",
                 held(change)
             ),
-            (Standing::Aborted, _) => format!("The change of {name} was ended early."),
+            (Standing::Aborted, _) => format!("The change of {name} was aborted."),
             (Standing::Superseded, _) => match &run.ending {
                 Ending::Superseded { by_run } => {
                     format!("Run {by_run} took over before this change of {name} was finished.")
                 }
                 _ => format!("A later run took over before this change of {name} was finished."),
             },
-            (Standing::UnderWay, _) => format!("The change of {name} is under way: {}.", progress(account)),
+            (Standing::UnderWay, _) => format!("The change of {name} is in progress: {}.", progress(account)),
             (Standing::Halted, _) => {
-                format!("The change of {name} has stopped half-way, and waits for a person: {}.", progress(account))
+                format!(
+                    "The change of {name} stopped before finishing and needs to be resumed or rolled back: {}.",
+                    progress(account)
+                )
             }
         }
     }
@@ -132,7 +135,7 @@ impl Words {
         let all = report.accounts.len() + report.unread.len();
         let mut out = format!("{} of {} new values.", totals.changed, has(all));
         if let Some(asks) = asks(&totals.change) {
-            out = format!("{out} When that was done, their {} asked for {asks}.", plural(totals.change.pods, "pod"));
+            out = format!("{out} After the change, their {} requested {asks}.", plural(totals.change.pods, "pod"));
         }
         let count = |standing, one: &str, many: &str| match report.count(standing) {
             0 => None,
@@ -140,10 +143,10 @@ impl Words {
             n => Some(format!("{n} {many}")),
         };
         let others = [
-            count(Standing::NeedsHelp, "needs help", "need help"),
-            count(Standing::Halted, "has stopped half-way", "have stopped half-way"),
-            count(Standing::UnderWay, "is under way", "are under way"),
-            count(Standing::Undone, "was put back to its old values", "were put back to their old values"),
+            count(Standing::NeedsHelp, "needs attention", "need attention"),
+            count(Standing::Halted, "is stopped", "are stopped"),
+            count(Standing::UnderWay, "is in progress", "are in progress"),
+            count(Standing::Undone, "was rolled back", "were rolled back"),
             (!report.unread.is_empty()).then(|| format!("{} could not be read", report.unread.len())),
         ];
         let others = others.into_iter().flatten().collect::<Vec<_>>();
@@ -155,28 +158,37 @@ impl Words {
             figures::meaning(evaluator).map_or_else(|| (self.quote)(evaluator), |(name, _)| name.to_owned())
         };
         match gap {
-            Gap::NothingMeasured => "No live signal was measured, such as CPU throttling. That the pods were ready and did not restart was checked.".to_owned(),
-            Gap::StepsNotMeasured(steps) => format!("{} went on without a measurement.", plural(*steps, "step")),
+            Gap::NothingMeasured => {
+                "No metrics, such as CPU throttling, were analyzed. Pods were checked for readiness and restarts."
+                    .to_owned()
+            }
+            Gap::StepsNotMeasured(steps) => format!("{} passed without a measurement.", plural(*steps, "step")),
             Gap::CouldNotTell { evaluator, looks, of } => {
-                format!("{}: {looks} of {} could not tell. That is never counted as good.", seen(evaluator), plural(*of, "look"))
+                format!(
+                    "{}: {looks} of {} gave no result, which never counts as a pass.",
+                    seen(evaluator),
+                    plural(*of, "measurement")
+                )
             }
             Gap::NoControl { evaluator, looks, of } => format!(
-                "{}: at {looks} of {} there were no unchanged pods left to compare with.",
+                "{}: in {looks} of {} there were no unchanged pods left to compare with.",
                 seen(evaluator),
-                plural(*of, "look")
+                plural(*of, "measurement")
             ),
             Gap::LeftAlone(pods) => {
                 format!("{} left out: {}.", was(pods.len()), self.some(pods.iter().map(AsRef::as_ref)))
             }
             Gap::WithoutValues { pods, of } => {
-                format!("{pods} of the {} that run now do not have the new values.", plural(*of, "pod"))
+                format!("{pods} of the {} now running do not have the new values.", plural(*of, "pod"))
             }
-            Gap::PodsNotRead(why) => format!("How the pods are now could not be read: {}", (self.quote)(why)),
-            Gap::PodsNotKept => "Single pods are kept of the last run only; of this one, how many had which values.".to_owned(),
-            Gap::WorkloadGone => "The workload was deleted since. This is what its record still holds.".to_owned(),
+            Gap::PodsNotRead(why) => format!("The current pod state could not be read: {}", (self.quote)(why)),
+            Gap::PodsNotKept => {
+                "Per-pod details are recorded only for the last run; this run has only pod counts.".to_owned()
+            }
+            Gap::WorkloadGone => "The workload has since been deleted. This report is based on its record.".to_owned(),
             Gap::AfterTheEnd => match account.chapter.ended {
                 Some(ended) => format!("Nothing was measured after the run ended ({}).", minute(ended)),
-                None => "The run is not over.".to_owned(),
+                None => "The run has not finished.".to_owned(),
             },
         }
     }
@@ -185,10 +197,10 @@ impl Words {
     pub fn lasting(self, lasting: &Lasting) -> Option<Advice> {
         match lasting {
             Lasting::NotAsked => None,
-            Lasting::NotKnown => Some(("Whether new pods get these values, too, could not be read.".to_owned(), None)),
-            Lasting::InTemplate => Some(("New pods get these values, too: the template has them.".to_owned(), None)),
+            Lasting::NotKnown => Some(("It is unknown whether new pods get these values.".to_owned(), None)),
+            Lasting::InTemplate => Some(("New pods also get these values: the template has them.".to_owned(), None)),
             Lasting::WithNextDeploy => Some((
-                "The next deploy brings these values to new pods, too. Until then they may be made with the old ones."
+                "The next deploy writes these values into the template. Until then, new pods may get the old ones."
                     .to_owned(),
                 None,
             )),
@@ -196,7 +208,7 @@ impl Words {
                 let old = if born_with.is_empty() { "old values".to_owned() } else { self.values(born_with) };
                 Some((
                     format!(
-                        "Only the running pods have these values. A pod that is made from now on, such as at the next deploy, gets {old}. To keep the new ones:"
+                        "Only the running pods have these values. New pods, such as those of the next deploy, get {old}. To keep the new values:"
                     ),
                     Some(plain(keep)),
                 ))
@@ -225,12 +237,12 @@ impl Words {
 /// Why a workload is excluded from the totals.
 pub fn reason(why: Unknown) -> String {
     match why {
-        Unknown::NotOver => "not over yet".to_owned(),
+        Unknown::NotOver => "not finished".to_owned(),
         Unknown::Superseded { by_run } => format!("run {by_run} took over"),
-        Unknown::NotRestored { pods } => format!("{} could not be put back", plural(pods, "pod")),
-        Unknown::StoppedOnTheWay => "it was ended while pods were being changed".to_owned(),
+        Unknown::NotRestored { pods } => format!("{} could not be restored", plural(pods, "pod")),
+        Unknown::StoppedOnTheWay => "aborted while pods were being resized".to_owned(),
         Unknown::WhichPods { at_target, touched } => {
-            format!("{at_target} of {touched} pods got the values, and they had different ones before")
+            format!("{at_target} of {touched} pods got the values, and their previous values differed")
         }
     }
 }
@@ -238,14 +250,14 @@ pub fn reason(why: Unknown) -> String {
 pub fn undo(undo: &Undo) -> Advice {
     match undo {
         Undo::Command(command) => {
-            ("Every pod gets back exactly what it had before this run:".to_owned(), Some(plain(command)))
+            ("To restore every pod's values from before this run:".to_owned(), Some(plain(command)))
         }
         Undo::Nothing => ("There is nothing to undo: the old values are back.".to_owned(), None),
         Undo::LaterRun(later) => (format!("Only the last run can be undone, which is run {later}."), None),
         Undo::InTemplate => {
             ("The template has the values now. To undo them, deploy a manifest with the old ones.".to_owned(), None)
         }
-        Undo::WorkloadGone => ("The workload is not there any more.".to_owned(), None),
+        Undo::WorkloadGone => ("The workload no longer exists.".to_owned(), None),
     }
 }
 
@@ -255,12 +267,12 @@ pub fn priced(prices: &Prices) -> String {
     let both = [one(prices.cpu, "a core"), one(prices.memory, "a GiB of memory")];
     let both = both.into_iter().flatten().collect::<Vec<_>>().join(" and ");
     format!(
-        "Money is counted from the prices that were given: {both}, each month. It is saved once the freed room is given back or used."
+        "Costs use the given monthly prices: {both}. Savings are realized once the freed capacity is released or reused."
     )
 }
 
 /// The sentence for a complete rollback.
-const BACK: &str = "Every pod that it had reached has its old values again.";
+const BACK: &str = "Every resized pod has its old values again.";
 
 /// Maximum pods listed in a sentence.
 const NAMED: usize = 5;
@@ -269,7 +281,7 @@ const NAMED: usize = 5;
 pub fn before(wanted: &Wanted) -> String {
     let show = |value: Option<u64>| value.map_or_else(|| "none".to_owned(), |value| wanted.key.show(value));
     match &wanted.before[..] {
-        [] => "no pod was reached".to_owned(),
+        [] => "no pod was resized".to_owned(),
         [(value, _)] => show(*value),
         several => {
             let one = |(value, pods): &(Option<u64>, usize)| format!("{} ({})", show(*value), plural(*pods, "pod"));

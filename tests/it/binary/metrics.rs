@@ -13,7 +13,7 @@ async fn check_says_what_a_rollout_is_refused_for() {
     let cluster = Cluster::start(&desk).await;
     let server = victoria().await;
     let url = format!("--prometheus-url={}", server.uri());
-    let words = format!("{}: answered with a part of its data only (isPartial)", server.uri());
+    let words = format!("{}: returned a partial result (isPartial)", server.uri());
     let checked = desk.run(&["check", "-n", "shop", &url]);
     assert!(checked.code == Some(0) && checked.stdout.contains(&words), "{checked:?}");
     let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--yes", &url];
@@ -32,7 +32,7 @@ async fn nobody_knows_last_week_and_that_is_not_fine() {
     let url = format!("--prometheus-url={}", server.uri());
     let wanted = ["deploy/web", "-n", "shop", "--set=app=limits.memory=150Mi", "--require-history=7d", &url];
     let plan = desk.run(&[&["plan", "--exit-code"], &wanted[..]].concat());
-    assert!(plan.code == Some(7) && plan.stdout.contains("nobody knows what it used"), "{plan:?}");
-    desk.run(&[&["rollout", "--yes"], &wanted[..]].concat()).refused(7, &["nobody knows what it used"]);
+    assert!(plan.code == Some(7) && plan.stdout.contains("usage is unknown"), "{plan:?}");
+    desk.run(&[&["rollout", "--yes"], &wanted[..]].concat()).refused(7, &["usage is unknown"]);
     cluster.is_untouched();
 }

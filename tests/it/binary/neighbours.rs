@@ -128,7 +128,7 @@ async fn who_had_to_leave_is_in_the_result_and_in_the_report() {
     };
     assert_eq!(json("report")["workloads"][0]["preempted"], json!(["shop/spare"]));
     let page = desk.run(&["report", "deploy/web", "-n", "shop", "-o", "markdown"]);
-    assert!(page.stdout.contains("Made room") && page.stdout.contains("shop/spare"), "{}", page.stdout);
+    assert!(page.stdout.contains("Preemption") && page.stdout.contains("shop/spare"), "{}", page.stdout);
     // Nobody leaves for the way back.
     let back = desk.run(&["rollback", "deploy/web", "-n", "shop", "--yes", "-o", "json"]);
     assert_eq!(back.code, Some(0), "{back:?}");

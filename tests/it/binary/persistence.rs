@@ -45,7 +45,7 @@ async fn a_run_says_before_and_after_what_new_pods_get() {
     let ran = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m", persist], &quick[..]].concat());
     assert_eq!(ran.code, Some(0), "{ran:?}");
 
-    let note = "makes way for this run: new pods get app: requests.cpu 100m from the template";
+    let note = "so this run removes its policy: new pods get app: requests.cpu 100m from the template";
     let one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let planned = run(&["plan", "deploy/web", "--set=app=requests.cpu=200m"]);
     assert!(one_line(&planned.stdout).contains(note), "{planned:?}");
@@ -60,8 +60,8 @@ async fn a_run_says_before_and_after_what_new_pods_get() {
     let path = "/apis/apps/v1/namespaces/shop/deployments/web";
     cluster.sandbox.request("PATCH", path, "application/merge-patch+json", argo.into()).await.unwrap();
     let planned = run(&["plan", "deploy/web", "--set=app=requests.cpu=200m", persist]);
-    let drift = "deployment/web is delivered by Argo CD: with --persist=AdmissionOnNextPodTemplateChange its template differs from \
-                 git for good";
+    let drift = "deployment/web is managed by Argo CD: with --persist=AdmissionOnNextPodTemplateChange its template \
+                 permanently drifts from git";
     assert!(one_line(&planned.stdout).contains(drift), "{planned:?}");
 }
 

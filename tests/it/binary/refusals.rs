@@ -118,7 +118,7 @@ async fn an_owner_that_nobody_knows_is_told() {
     let cluster = Cluster::with(&desk, owned_by("example.com/v1", "Widget")).await;
     let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--exit-code"]);
     assert_eq!(planned.code, Some(10), "{planned:?}");
-    let want = "note       deployment/web belongs to Widget hello (example.com), whose controller may write its template anew\n";
+    let want = "note       deployment/web belongs to Widget hello (example.com), whose controller may overwrite its template\n";
     assert!(planned.stdout.contains(want), "{}", planned.stdout);
     cluster.is_untouched();
 }

@@ -89,7 +89,7 @@ async fn totals_are_the_sum_of_the_histories() {
     let text = desk.run(&["report", "-A", "-o", "markdown"]);
     assert!(text.stdout.contains("2 of 2 workloads have new values."), "{text:?}");
     desk.run(&["report", "deploy/web", "-n", "shop", "--run=7"])
-        .refused(7, &["deployment/web", "has no run 7: kept are 1"]);
+        .refused(7, &["deployment/web", "has no run 7; recorded runs: 1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,8 +105,8 @@ async fn what_cannot_be_reported_is_refused_in_a_sentence() {
     );
     refused(&["report", "deploy/none"], 7, &["deployment \"none\" not found"]);
     refused(&["report"], 7, &["no runs are recorded in namespace \"shop\"", "-A"]);
-    refused(&["report", "--run=1"], 2, &["--run is a run of one workload: name it"]);
-    refused(&["report", "-A", "deploy/web"], 2, &["leave out -A, or the workload"]);
+    refused(&["report", "--run=1"], 2, &["--run requires a workload"]);
+    refused(&["report", "-A", "deploy/web"], 2, &["-A cannot be used with a workload name"]);
     refused(&["report", "--cpu-price=25"], 2, &["--currency"]);
     refused(&["report", "--currency=EUR"], 2, &["--cpu-price"]);
     refused(&["report", "--cpu-price=-1", "--currency=EUR"], 2, &["--cpu-price", "expected an amount of money"]);

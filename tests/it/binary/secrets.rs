@@ -218,22 +218,22 @@ async fn what_prometheus_wants_to_know_is_used_and_kept_nowhere() {
     ];
     let ended = run(&rollout.concat());
     assert_eq!(ended.code, Some(5), "{ended:?}");
-    let warning = "a password or token for Prometheus is used for this run only and is not stored; from a file: \
+    let warning = "the Prometheus password or token is not stored with the run; to read it from a file, use \
         --prometheus-user USER with --prometheus-password-file FILE, ";
     assert!(ended.stderr.contains(warning), "{}", ended.stderr);
     assert!(ended.stderr.contains("--prometheus-header-file X-Api-Key=FILE"), "{}", ended.stderr);
 
     let resume = ["resume", "deploy/web", "--yes", "--timeout=1s"];
-    let words = ["its password or token was not stored with the run: give --prometheus-user USER", "X-Api-Key=FILE"];
+    let words = ["its password or token was not stored with the run: pass --prometheus-user USER", "X-Api-Key=FILE"];
     run(&resume).refused(7, &words);
     let given = [prometheus.as_str(), "--prometheus-header-file=x-api-key=key"];
     assert_eq!(run(&[&resume[..], &given, &["-v=9"]].concat()).code, Some(5));
     let files = ["--prometheus-user=ann", "--prometheus-password-file=key", "--prometheus-header-file=x-api-key=key"];
-    run(&[&resume[..], &files].concat()).refused(7, &["--prometheus-url with its whole query"]);
+    run(&[&resume[..], &files].concat()).refused(7, &["--prometheus-url with its full query string"]);
     let whole = format!("--prometheus-url=http://{address}/prometheus?token=hunter2-query");
     assert_eq!(run(&[&resume[..], &files, &[whole.as_str()]].concat()).code, Some(5));
-    run(&["resume", "deploy/web", "--yes", "--prometheus-header=hunter2"]).refused(2, &["write NAME=VALUE"]);
-    run(&["check", "--prometheus-service=http://ann:hunter2@p"]).refused(2, &["write NAMESPACE/NAME:PORT"]);
+    run(&["resume", "deploy/web", "--yes", "--prometheus-header=hunter2"]).refused(2, &["expected NAME=VALUE"]);
+    run(&["check", "--prometheus-service=http://ann:hunter2@p"]).refused(2, &["expected NAMESPACE/NAME:PORT"]);
     run(&["check", &format!("--prometheus-url=http://{address}/prometheus"), "--prometheus-token-file=hunter2"]);
 
     for line in [

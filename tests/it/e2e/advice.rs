@@ -173,7 +173,7 @@ fn who_clears_a_policy_is_told_what_the_next_sync_does(#[values(V1_37)] version:
 
     let cleared = place.kapr(&["persist", "clear", "deploy/web", "--yes"]).expect(0);
     assert!(
-        cleared.stderr.contains("the next sync of Flux brings the values of git back and replaces all pods"),
+        cleared.stderr.contains("the next Flux sync restores the values in git and replaces all pods"),
         "{}",
         cleared.stderr
     );

@@ -118,7 +118,7 @@ fn is_in_the_record(place: &Place, at: &[Timestamp]) {
     };
     let Cause::Analysis { evaluator, message, query, seen } = cause else { panic!("{cause:?}") };
     assert_eq!((evaluator.as_str(), &seen[..]), ("cpu-throttling", at));
-    assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("(line 0.25)"), "{message}");
+    assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("(cutoff 0.25)"), "{message}");
     let selector = format!("namespace=\"{}\"", place.namespace);
     assert!(query.contains(&selector) && query.ends_with("[30s]"), "{query}");
 
@@ -167,12 +167,12 @@ fn without_a_limit_there_is_nothing_to_judge_and_that_is_said(#[values(V1_38)] v
     let place = Place::open(version, "unlimited");
     start(&place, &deployment("web", 2), 2, 8);
     let ran = analyze(&place, "app=requests.cpu=25m", &["--steps=1"]).end().expect(0);
-    assert!(ran.stderr.contains("cpu-throttling applies to none of the 2 pods as they are now"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("cpu-throttling applies to none of the 2 current pods"), "{}", ran.stderr);
     let looks = looks(&ran.events());
     assert_eq!(verdicts(&looks), ["Skipped"]);
     assert_eq!(looks[0]["pods"][0]["state"], "NotApplicable");
     let said = ran.of_kind("Notice");
-    let told = |notice: &Value| notice["message"].as_str().unwrap().contains("it judged nothing");
+    let told = |notice: &Value| notice["message"].as_str().unwrap().contains("and was skipped");
     assert!(said.iter().any(told), "{said:?}");
 }
 

@@ -108,7 +108,7 @@ fn without_a_prometheus_the_run_is_held_and_goes_on(#[values(V1_38)] version: Ve
     place.cluster(&["start", "prometheus"]);
     let result = held.result();
     assert_eq!(result["outcome"], "Inconclusive");
-    assert!(result["message"].as_str().unwrap().contains("could not ask 4 times in a row"), "{result}");
+    assert!(result["message"].as_str().unwrap().contains("query failed 4 times in a row"), "{result}");
     let errors = held.of_kind("Looked").into_iter().filter(|event| event["look"]["outcome"]["outcome"] == "Error");
     assert_eq!(errors.count(), 4);
     assert!(held.of_kind("RollbackStarted").is_empty());

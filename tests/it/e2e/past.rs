@@ -164,5 +164,5 @@ async fn last_week_is_told_as_it_was() {
     let nobody = Past { container: "other", ..past };
     let found: Found = look_back(&by_url(&url, |_| {}), &nobody, Timestamp::from_second(now).unwrap()).await.unwrap();
     let (warns, sentence) = found.sentences().remove(0);
-    assert!(warns && sentence.contains("nobody knows what it used"), "{sentence}");
+    assert!(warns && sentence.contains("usage is unknown"), "{sentence}");
 }

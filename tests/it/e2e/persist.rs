@@ -313,7 +313,11 @@ fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
     let before = policy();
     assert!(before.is_some());
     let ran = place.rollout("web", "app=requests.cpu=30m", &AT_ONCE).expect(0);
-    assert!(ran.stderr.contains("makes way for this run: new pods get app: requests.cpu 20m"), "{}", ran.stderr);
+    assert!(
+        ran.stderr.contains("so this run removes its policy: new pods get app: requests.cpu 20m"),
+        "{}",
+        ran.stderr
+    );
     assert_eq!(policy(), None);
     let undone = place.kapr(&["rollback", "deployment/web", "--yes", "-o=json"]).expect(0);
     assert_eq!(undone.result()["keptAgain"]["app"]["requests"]["cpu"], "25m");

@@ -19,11 +19,11 @@ async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, 
 }
 
 #[rstest]
-#[case::login_page(200, "text/html", "<!doctype html>", "answered with a web page")]
-#[case::login_page_as_text(200, "text/plain", "<!doctype html>", "answered with something that is no JSON")]
-#[case::other_json(200, "application/json", r#"{"hello":"world"}"#, "answered with JSON of something else")]
-#[case::redirect(302, "text/html", "<a href=x>", "answered with a redirect")]
-#[case::wrong_path(404, "text/plain", "404 page not found", "there is no query API at this address (404)")]
+#[case::login_page(200, "text/html", "<!doctype html>", "returned a web page")]
+#[case::login_page_as_text(200, "text/plain", "<!doctype html>", "returned non-JSON content")]
+#[case::other_json(200, "application/json", r#"{"hello":"world"}"#, "returned unrelated JSON")]
+#[case::redirect(302, "text/html", "<a href=x>", "returned a redirect")]
+#[case::wrong_path(404, "text/plain", "404 page not found", "no query API at this URL (404)")]
 #[case::no_token(401, "text/plain", "no token", "refused the request (401): no token")]
 #[case::no_right(
     403,
@@ -35,7 +35,7 @@ async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, 
     400,
     "application/json",
     r#"{"status":"error","errorType":"bad_data","error":"1:4: parse error"}"#,
-    "does not understand the query: 1:4: parse error"
+    "rejected the query: 1:4: parse error"
 )]
 #[case::too_many_samples(
     422,
@@ -43,25 +43,25 @@ async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, 
     r#"{"status":"error","errorType":"execution","error":"too many samples"}"#,
     "could not evaluate the query: too many samples"
 )]
-#[case::too_long(431, "text/plain", "", "the request is too long for it or for a proxy in front of it (431)")]
+#[case::too_long(431, "text/plain", "", "the request is too long for the server or a proxy (431)")]
 #[case::timed_out(
     503,
     "application/json",
     r#"{"status":"error","errorType":"timeout","error":"query timed out"}"#,
-    "cannot answer now (503): query timed out"
+    "temporarily unavailable (503): query timed out"
 )]
 #[case::no_endpoints(
     503,
     "application/json",
     r#"{"kind":"Status","message":"no endpoints available"}"#,
-    "cannot answer now (503): no endpoints available"
+    "temporarily unavailable (503): no endpoints available"
 )]
-#[case::gateway(502, "text/html", "<html>Bad Gateway</html>", "cannot answer now (502): no reason given")]
+#[case::gateway(502, "text/html", "<html>Bad Gateway</html>", "temporarily unavailable (502): no reason given")]
 #[case::cut_off(
     200,
     "application/json",
     r#"{"status":"success","data":{"resultType":"matrix","result":[{"metric""#,
-    "the answer broke off: it ends in the middle"
+    "the answer broke off: unexpected end of input"
 )]
 #[case::http_on_https(
     400,

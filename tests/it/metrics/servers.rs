@@ -170,11 +170,7 @@ async fn each_server_takes_the_questions(#[case] refuses: Refuses, #[case] path:
     "/v1/projects/p-1/location/global/prometheus?dedup=true",
     "refused the request (400): Unknown name: Cannot bind query parameter."
 )]
-#[case::victoria(
-    anybody,
-    "",
-    "answered with a part of its data only (isPartial): one of its storage nodes does not answer"
-)]
+#[case::victoria(anybody, "", "returned a partial result (isPartial): a storage node is unavailable")]
 #[tokio::test]
 async fn a_refusal_is_told_in_the_servers_words(#[case] refuses: Refuses, #[case] path: &str, #[case] want: &str) {
     let server = server(refuses, r#""isPartial":true,"#).await;

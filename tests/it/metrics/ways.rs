@@ -116,8 +116,7 @@ async fn through_the_api_server() {
 
     sandbox.prometheus(|prometheus| prometheus.answers = Answers::Stopped);
     let error = prometheus.time().await.unwrap_err();
-    let want =
-        "service default/prom:http-web through the API server: cannot answer now (503): error trying to reach service";
+    let want = "service default/prom:http-web through the API server: temporarily unavailable (503): error trying to reach service";
     assert!(error.to_string().starts_with(want), "{error}");
     assert!(!error.is_lasting());
 

@@ -143,7 +143,7 @@ async fn a_prometheus_that_is_down_is_an_error_then_a_hold_and_no_verdict() {
     let Conclusion::Stopped(Stop::Inconclusive { message, .. }) = &result.conclusion else {
         panic!("{:?}", result.conclusion);
     };
-    assert!(message.contains("could not ask"), "{message}");
+    assert!(message.contains("query failed"), "{message}");
     assert_eq!(stage.record().await.folded.denied.len(), 0);
     stage.sandbox.prometheus(|p| p.answers = Answers::Normal);
     assert_eq!(resume(&stage).await.conclusion, VALIDATED);

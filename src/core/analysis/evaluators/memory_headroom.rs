@@ -68,7 +68,7 @@ impl Evaluator for MemoryHeadroom {
                 let kills = indexed.of(pod, container).metric(OOM_EVENTS, None)?.trace.count();
                 (kills > 0).then(|| {
                     let name = &pod.name;
-                    format!("pod {name}, container {container}: a process was killed for want of memory ({kills} in the window)")
+                    format!("pod {name}, container {container}: a process was OOM-killed ({kills} in the window)")
                 })
             })
         });

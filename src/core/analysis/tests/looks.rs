@@ -130,7 +130,7 @@ fn row_35_errors_are_retried_with_longer_waits_and_then_held() {
     stage.round(second, &error());
     assert_eq!(stage.state.errors, MAX_ERRORS);
     let Decision::Inconclusive { why, action, .. } = stage.decides(second) else { panic!("not held") };
-    assert_eq!((why.as_str(), action), ("could not ask 4 times in a row: cannot be reached", OnInconclusive::Hold));
+    assert_eq!((why.as_str(), action), ("query failed 4 times in a row: cannot be reached", OnInconclusive::Hold));
     // Only the first error is recorded.
     assert_eq!(stage.state.looks.len(), 1);
 }
@@ -140,7 +140,7 @@ fn row_37_what_would_fail_again_is_held_at_once_and_asked_again_after_a_resume()
     let mut stage = stage();
     stage.round(OPENS, &Outcome::Error { message: "parse error".into(), lasting: true });
     let Decision::Inconclusive { why, .. } = stage.decides(OPENS) else { panic!("not held") };
-    assert_eq!(why, "could not ask: parse error");
+    assert_eq!(why, "query failed: parse error");
     stage.state.resumed(at(OPENS + 100));
     assert_eq!(stage.next(OPENS + 100), Next::Ask(vec![0]));
 }
@@ -166,7 +166,7 @@ fn what_cannot_be_told_is_asked_again_until_the_timeout(#[case] action: OnInconc
         second += 15;
     }
     assert_eq!(second, OPENS + 600);
-    let why = "1 of 2 canary pods are unknown, and their values would decide".to_owned();
+    let why = "1 of 2 canary pods have no data, which could change the result".to_owned();
     assert_eq!(stage.decides(second), Decision::Inconclusive { evaluator: "cpu-throttling".into(), why, action });
     assert_eq!(stage.state.looks.len(), 1);
 }

@@ -21,7 +21,7 @@ fn the_interval_is_measured() {
 fn row_8_and_9_a_server_that_knows_nothing_of_these_pods_is_refused() {
     let error = checked(&answer([counted("api-0", 0.0, 100.0)]), 0).unwrap_err();
     assert!(
-        error.starts_with("Prometheus has no series container_cpu_cfs_periods_total of any of the 2 pods"),
+        error.starts_with("Prometheus has no container_cpu_cfs_periods_total series for any of the 2 pods"),
         "{error}"
     );
     let error = checked(&answer([vec![rising(PERIODS, "web-0", 100.0)]]), 0).unwrap_err();
@@ -43,7 +43,7 @@ fn of_pods_without_a_limit_no_counter_is_expected() {
     let used = || rising("container_cpu_usage_seconds_total", "web-0", 10.0);
     let found = asked(vec![bare("web-0"), bare("web-1")], vec![used()]).unwrap();
     assert_eq!(found.server.interval, Duration::from_secs(15));
-    assert_eq!(found.warnings, ["cpu-throttling applies to none of the 2 pods as they are now"]);
+    assert_eq!(found.warnings, ["cpu-throttling applies to none of the 2 current pods"]);
     // Pods without a limit are not reported as missing.
     let found = asked(vec![bare("web-0"), pod("web-1", Group::Canary)], counted("web-1", 0.0, 100.0)).unwrap();
     assert_eq!((found.server.interval, found.warnings), (Duration::from_secs(15), Vec::new()));
@@ -60,7 +60,7 @@ fn row_43_clocks_that_are_far_apart_are_refused() {
     20,
     30,
     Some(
-        "a lookback of 1m is too short: the counters lag up to 30s behind (--collection-lag), and four times that is needed; use --lookback 2m or more"
+        "a lookback of 1m is too short: the counters lag up to 30s behind (--collection-lag), and the window must be four times that; use --lookback 2m or more"
     )
 )]
 #[case(
@@ -68,7 +68,7 @@ fn row_43_clocks_that_are_far_apart_are_refused() {
     60,
     30,
     Some(
-        "a lookback of 3m 20s is too short: Prometheus scrapes these pods every 1m, and four times that is needed; use --lookback 4m or more"
+        "a lookback of 3m 20s is too short: Prometheus scrapes these pods every 1m, and the window must be four times that; use --lookback 4m or more"
     )
 )]
 #[case(120, 30, 30, None)]
