@@ -1,5 +1,5 @@
-//! The pure core by the number of pods: a plan, the look that takes a whole workload into a step, and the look of a
-//! quiet pause. All should grow in proportion; a step that becomes slower is seen here before it is felt.
+//! Benchmarks of the pure core by pod count: planning, the reconcile that starts a step, and a reconcile during an idle
+//! pause. All should scale linearly.
 //!
 //!     benches/run core
 
@@ -146,7 +146,7 @@ impl World {
         self.after(None, answers)
     }
 
-    /// What is seen when only these pods have changed since the last look.
+    /// An observation in which only these pods changed since the last reconcile.
     fn after<'a>(
         &'a self,
         changed: Option<&'a BTreeSet<PodUid>>,
@@ -155,14 +155,14 @@ impl World {
         Observation { changed, answers, ..Observation::new(Timestamp::UNIX_EPOCH, &self.pods, &self.workload) }
     }
 
-    /// The API server has taken the patch of this pod.
+    /// The API server accepted this pod's patch.
     fn accept(&mut self, uid: &PodUid) {
         let pod = self.pods.get_mut(uid).expect("a pod");
         pod.generation = 2;
         pod.containers.get_mut("app").expect("the container").desired = target()["app"];
     }
 
-    /// Every pod has the target in every place.
+    /// Every pod has the target in both spec and status.
     fn apply(&mut self) {
         for pod in self.pods.values_mut() {
             (pod.generation, pod.observed_generation) = (2, Some(2));
@@ -197,7 +197,7 @@ fn steps(criterion: &mut Criterion) {
             );
         });
         let taken = step(started(count), &world.observation(Vec::new())).rollout;
-        // One pod of a whole workload on its way is answered.
+        // One patch response while the whole workload is in flight.
         let (none, first) = (BTreeSet::new(), world.pods.keys().next().cloned().expect("a pod"));
         world.accept(&first);
         group.bench_function(BenchmarkId::new("answer", count), |bencher| {

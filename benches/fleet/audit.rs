@@ -1,4 +1,4 @@
-//! What the API server says that it was asked: its audit log, from a moment on.
+//! Reading of the API server's audit log.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -11,13 +11,13 @@ use serde::Deserialize;
 
 use crate::place::Place;
 
-/// A moment from which on the log is read. The API server begins a new file every 100 MB.
+/// The time from which the log is read. The API server rotates it every 100 MB.
 pub struct Mark {
     folder: PathBuf,
     at: Timestamp,
 }
 
-/// A request as the log tells it.
+/// A request in the audit log.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Asked {
@@ -53,7 +53,7 @@ impl Mark {
         Ok(Self { folder, at: Timestamp::now() })
     }
 
-    /// The finished requests since then.
+    /// The requests completed since the mark.
     pub fn since(&self) -> Result<Vec<Asked>> {
         let mut found = Vec::new();
         for entry in std::fs::read_dir(&self.folder)? {
@@ -78,7 +78,7 @@ impl Asked {
         self.user_agent.starts_with("kubectl-kapr")
     }
 
-    /// A node says what it has made of a pod.
+    /// Whether this is a node's pod status update.
     pub fn is_report(&self) -> bool {
         self.object_ref.resource == "pods" && self.object_ref.subresource == "status"
     }
@@ -92,7 +92,7 @@ impl Asked {
     }
 }
 
-/// From the first of these requests to the last answer, as the server saw it.
+/// The time from the first of these requests to the last response, at the server.
 pub fn span<'a>(asked: impl Iterator<Item = &'a Asked> + Clone) -> Duration {
     let first = asked.clone().map(|one| one.request_received_timestamp).min();
     let last = asked.map(|one| one.stage_timestamp).max();

@@ -1,4 +1,4 @@
-//! What the product is compared with: the same requests from one HTTP/2 connection, and nothing else.
+//! The baseline client: the same patches over one HTTP/2 connection, and nothing else.
 
 use std::process::Command;
 
@@ -23,13 +23,13 @@ const USER_AGENT: &str = "kapr-bench-bare";
 /// One HTTP/2 connection.
 pub struct Bare {
     address: String,
-    /// The test cluster's user has one.
+    /// The bearer token of the test cluster's user.
     token: String,
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
 }
 
 impl Bare {
-    /// To the cluster that kubectl speaks to.
+    /// Connects to kubectl's current cluster.
     pub fn new() -> Result<Self> {
         let config = Command::new("kubectl").args(["config", "view", "--raw", "--minify", "-o=json"]).output()?;
         let config = serde_json::from_slice::<Value>(&config.stdout).context("kubectl has no cluster")?;
@@ -60,7 +60,7 @@ impl Bare {
         kind: &str,
         body: Vec<u8>,
     ) -> Result<http::Response<Incoming>> {
-        // Like the product: to write JSON is more work for the server.
+        // Request protobuf as kapr does; encoding JSON costs the server more.
         let form = if path.contains("/resize") { "application/vnd.kubernetes.protobuf" } else { "application/json" };
         let request = Request::builder()
             .method(method)
@@ -92,14 +92,14 @@ impl Bare {
             .map(drop)
     }
 
-    /// Patches every pod as the product would, as many at once as the server takes.
+    /// Patches every pod as kapr would, without a concurrency limit.
     pub async fn wave(&self, namespace: &str, pods: &[Pod], cpu: &str) -> Result<()> {
         self.get("/version").await?;
         stream::iter(pods).map(Ok).try_for_each_concurrent(None, |pod| self.resize(namespace, pod, cpu)).await
     }
 
     async fn resize(&self, namespace: &str, pod: &Pod, cpu: &str) -> Result<()> {
-        // Under another name, each pod would grow by one more owner of its fields.
+        // A different field manager would add a managedFields entry to each pod.
         let path = format!("/api/v1/namespaces/{namespace}/pods/{}/resize?fieldManager=kubectl-kapr", pod.name);
         let body = patch(&pod.uid, cpu).to_string().into_bytes();
         let answer = self.send(Method::PATCH, &path, "application/strategic-merge-patch+json", body).await?;
@@ -110,7 +110,7 @@ impl Bare {
     }
 }
 
-/// The body that the product sends.
+/// The patch that kapr sends.
 pub fn patch(uid: &str, cpu: &str) -> Value {
     json!({
         "metadata": {"uid": uid},

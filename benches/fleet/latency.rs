@@ -1,5 +1,5 @@
-//! From the status event at a bare watch to the product's line that says Applied; beside it, how far apart two bare
-//! watches are: a server that is busy tells its watchers one after the other.
+//! Latency from a status event on a bare watch to kapr's Applied event. The delay between two bare watches is shown for
+//! comparison, because a busy server notifies its watchers in sequence.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -51,13 +51,13 @@ pub async fn measure(shop: &Shop<'_>) -> Result<()> {
     reading.join().ok().context("the reader")?;
     watching.iter().for_each(tokio::task::JoinHandle::abort);
     say(&format!(
-        "Applied told after the event at a bare watch: {} (target p99 <= 50ms)",
+        "Applied reported after the event on a bare watch: {} (target p99 <= 50ms)",
         apart(&seen, &told, count)?
     ))?;
     say(&format!("a second bare watch after the first: {}", apart(&seen, &also, count)?))
 }
 
-/// How much later the second one knew.
+/// Percentiles of the delay from `first` to `second`.
 fn apart(first: &Moments, second: &Moments, count: usize) -> Result<String> {
     let (first, second) = (first.lock().ok().context("unpoisoned")?, second.lock().ok().context("unpoisoned")?);
     let mut late = second
@@ -67,10 +67,10 @@ fn apart(first: &Moments, second: &Moments, count: usize) -> Result<String> {
     late.sort();
     ensure!(late.len() * 10 >= count * 9, "only {} of {count} pods were seen by both", late.len());
     let at = |percent: usize| late[(late.len() * percent / 100).min(late.len() - 1)];
-    Ok(format!("median {:.1?}, p99 {:.1?}, most {:.1?}", at(50), at(99), at(100)))
+    Ok(format!("median {:.1?}, p99 {:.1?}, max {:.1?}", at(50), at(99), at(100)))
 }
 
-/// Notes when each pod was first seen with the value in its status, for the generation that asked for it.
+/// Records when each pod's status first has the value at its current generation.
 async fn follow(mut body: hyper::body::Incoming, cpu: String, into: Moments) {
     let mut rest = Vec::new();
     while let Some(Ok(frame)) = body.frame().await {

@@ -1,7 +1,7 @@
-//! The product against a real API server with simulated nodes: start time, a wave of resizes, requests, latency, memory,
-//! and what the live view costs. Everything is measured against something else in the same run, and printed as a ratio.
+//! Benchmarks against a real API server with simulated nodes: startup time, resize waves, requests, latency, memory and
+//! the live view. Times are printed as ratios to a baseline from the same run.
 //!
-//! `benches/run` brings the cluster up and calls this; its head names the arguments.
+//! `benches/run` starts the cluster and calls this; its header lists the arguments.
 
 mod audit;
 mod bare;
@@ -18,7 +18,7 @@ use anyhow::{Context as _, Result};
 
 use self::place::Place;
 
-/// One line of the result: what, how much, and how that compares with the target.
+/// Prints one result line.
 pub fn say(line: &str) -> Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "{line}")?;
@@ -38,7 +38,7 @@ async fn measure(place: &Place, word: &str, rounds: usize) -> Result<()> {
         "view" => memory::view(&shop.await?).await,
         "pause" => requests::pause(&shop.await?).await,
         "limited" => requests::limited(&shop.await?).await,
-        _ => anyhow::bail!("there is no such part"),
+        _ => anyhow::bail!("unknown part"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Memory and time by the number of pods, and what the live view costs in a quiet pause.
+//! Memory and time by pod count, and the cost of the live view during an idle pause.
 
 use std::io::{Read as _, Seek as _};
 use std::process::{Child, Command, Stdio};
@@ -11,12 +11,12 @@ use crate::place::{Shop, median, run};
 use crate::requests;
 use crate::say;
 
-/// `plan` and kubectl are asked that often, in turn: the median counts.
+/// Alternating runs of `plan` and kubectl; the median is reported.
 const ROUNDS: usize = 5;
 
-/// What was seen of a process from outside.
+/// The resource usage of a process.
 pub struct Used {
-    /// The most memory it had at any moment, in MB.
+    /// Peak resident memory in MB.
     pub peak: f64,
     pub wall: Duration,
     pub processor: Duration,
@@ -54,7 +54,7 @@ pub async fn measure(shop: &Shop<'_>) -> Result<()> {
     requests::tell(shop, &asked)
 }
 
-/// Runs to the end and watches.
+/// Runs the command to completion and measures it.
 pub fn used(command: &mut Command) -> Result<Used> {
     let begun = Instant::now();
     let mut errors = tempfile::tempfile()?;
@@ -84,7 +84,7 @@ fn high_water(child: &Child) -> Option<f64> {
     line.trim().trim_end_matches(" kB").parse::<f64>().ok().map(|kib| kib * 1_024.0 / 1e6)
 }
 
-/// The live view of a run that pauses, with every pod at target.
+/// Measures the live view during a pause with every pod at target.
 pub async fn view(shop: &Shop<'_>) -> Result<()> {
     const QUIET: Duration = Duration::from_secs(30);
     let large = shop.pods.len();
@@ -100,7 +100,7 @@ pub async fn view(shop: &Shop<'_>) -> Result<()> {
             break;
         }
         ensure!(child.try_wait()?.is_none(), "the rollout ended early");
-        ensure!(begun.elapsed() < Duration::from_mins(15), "the run does not come to its pause");
+        ensure!(begun.elapsed() < Duration::from_mins(15), "timed out waiting for the pause");
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
     let before = processor_time(&child)?;

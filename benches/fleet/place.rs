@@ -1,4 +1,4 @@
-//! Where it is measured: the binary, the cluster, and workloads of any size on it.
+//! The benchmark environment: the binary, the cluster, and workloads of any size.
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -10,28 +10,28 @@ use serde_json::{Value, json};
 
 use crate::bare::Bare;
 
-/// So long pods may take to run, or to have their values.
+/// Timeout for pods to start or reach their values.
 const PATIENCE: Duration = Duration::from_mins(30);
 
 pub struct Place {
     /// The release binary.
     pub program: PathBuf,
-    /// The folder of the cluster, for its audit log.
+    /// The cluster's directory, which holds its audit log.
     pub cluster: PathBuf,
     pub bare: Bare,
 }
 
-/// Deployments of one size, alone in their namespace. They stay for the next part that wants this size.
+/// Equally sized Deployments in their own namespace, reused by later parts of the same size.
 pub struct Shop<'a> {
     pub place: &'a Place,
     pub namespace: String,
     pub workloads: usize,
     pub pods: Vec<Pod>,
-    /// The most that a pod asks for.
+    /// The highest CPU request of any pod.
     millicores: Cell<u32>,
 }
 
-/// A pod as a patch needs it.
+/// The pod fields that a patch needs.
 pub struct Pod {
     pub name: String,
     pub uid: String,
@@ -40,7 +40,7 @@ pub struct Pod {
 
 impl Place {
     pub fn from_environment() -> Result<Self> {
-        let path = |name| std::env::var_os(name).with_context(|| format!("{name} is not set: benches/run does it"));
+        let path = |name| std::env::var_os(name).with_context(|| format!("{name} is not set: use benches/run"));
         Ok(Self {
             program: path("KAPR_BENCH_BINARY")?.into(),
             cluster: path("KAPR_TEST_CLUSTER")?.into(),
@@ -48,7 +48,7 @@ impl Place {
         })
     }
 
-    /// So many workloads with `each` pods, once every pod runs and no change is on its way.
+    /// Creates `workloads` Deployments of `each` pods and waits until they have settled.
     pub async fn shop(&self, workloads: usize, each: usize, heavy: bool) -> Result<Shop<'_>> {
         let namespace = format!("kapr-bench-{}{each}", if heavy { "heavy-" } else { "" });
         let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
@@ -64,11 +64,11 @@ impl Place {
         Ok(Shop { place: self, namespace, workloads, pods, millicores })
     }
 
-    /// The pods, once there are so many and the nodes have carried out every change.
+    /// Waits until there are `count` pods with no resize in flight, and returns them.
     async fn settled(&self, namespace: &str, count: usize) -> Result<Vec<Pod>> {
         let (path, begun, mut version) = (format!("/api/v1/namespaces/{namespace}/pods"), Instant::now(), Value::Null);
         loop {
-            // To list them while the nodes work would hold the nodes up.
+            // A full list would slow the nodes down, so first wait for the resource version to stop changing.
             let now = self.bare.get(&format!("{path}?limit=1")).await?["metadata"]["resourceVersion"].take();
             if std::mem::replace(&mut version, now) == version
                 && let Some(pods) = self.pods_at_rest(&path).await?.filter(|pods| pods.len() == count)
@@ -80,7 +80,7 @@ impl Place {
         }
     }
 
-    /// `None`: one of them is not.
+    /// `None` if any pod has not settled.
     async fn pods_at_rest(&self, path: &str) -> Result<Option<Vec<Pod>>> {
         let (mut all, mut next) = (Vec::new(), String::new());
         loop {
@@ -95,13 +95,13 @@ impl Place {
 }
 
 impl Shop<'_> {
-    /// More than any pod has: every patch changes something, and needs room on its node.
+    /// A request above every pod's, so that each patch changes something and needs node capacity.
     pub fn more_cpu(&self) -> String {
         self.millicores.update(|most| most + 1);
         format!("{}m", self.millicores.get())
     }
 
-    /// A command about the workload, or about all of them.
+    /// A kapr command for the single workload, or for all of them.
     pub fn kapr(&self, verb: &str) -> Command {
         let mut command = Command::new(&self.place.program);
         command.args([verb, "-n", &self.namespace]).args((self.workloads == 1).then_some("deploy/web-0"));
@@ -109,7 +109,7 @@ impl Shop<'_> {
         command
     }
 
-    /// The plan for this value, or its rollout in one step and without a pause.
+    /// A `plan` for this value, or a `rollout` in one step without a pause.
     pub fn change(&self, verb: &str, cpu: &str) -> Result<Command> {
         let mut command = self.kapr(verb);
         if self.workloads == 1 {
@@ -127,19 +127,19 @@ impl Shop<'_> {
             command.arg("-f").arg(file).args(["--parallel", "auto"]);
         }
         if verb == "rollout" {
-            // One process plays all nodes, and takes their pods one after the other.
+            // One process simulates all nodes and handles their pods sequentially.
             command.args(["--steps", "100%", "--pause", "0s", "--min-ready", "0s", "--resize-timeout", "10m", "--yes"]);
         }
         Ok(command)
     }
 
-    /// Waits until the nodes have carried out every change.
+    /// Waits until the nodes have applied every change.
     pub async fn settle(&self) -> Result<()> {
         self.place.settled(&self.namespace, self.pods.len()).await.map(drop)
     }
 }
 
-/// `heavy`: with a second container, and thirty variables and a probe in each.
+/// `heavy` adds a second container, and thirty environment variables and a probe to each.
 fn deployment(name: &str, pods: usize, heavy: bool) -> Value {
     let container = |name: &&str| {
         let mut container = json!({
@@ -166,7 +166,7 @@ fn deployment(name: &str, pods: usize, heavy: bool) -> Value {
     })
 }
 
-/// A pod that runs with what it asks for, and stays.
+/// The pod, if its status is current and it is not terminating.
 fn at_rest(pod: &Value) -> Option<Pod> {
     let (meta, status) = (&pod["metadata"], &pod["status"]);
     let cpu = status["containerStatuses"][0]["resources"]["requests"]["cpu"].as_str()?;
@@ -175,7 +175,7 @@ fn at_rest(pod: &Value) -> Option<Pod> {
     rests.then_some(Pod { name, uid, millicores: cpu.strip_suffix('m')?.parse().ok()? })
 }
 
-/// Runs to the end; fails with what it said when it does not end well.
+/// Runs the command and returns its duration, or fails with its stderr.
 pub fn run(command: &mut Command) -> Result<Duration> {
     let begun = Instant::now();
     let done = command.output().with_context(|| format!("cannot start {}", command.get_program().display()))?;
@@ -184,14 +184,14 @@ pub fn run(command: &mut Command) -> Result<Duration> {
     Ok(took)
 }
 
-/// The middle one; of an even number, the upper.
+/// The median; the upper one for an even count.
 pub fn median(all: impl IntoIterator<Item = Duration>) -> Duration {
     let mut all = Vec::from_iter(all);
     all.sort();
     all.get(all.len() / 2).copied().unwrap_or_default()
 }
 
-/// So many for each of these.
+/// `count / of` as a float.
 pub fn per(count: usize, of: usize) -> Result<f64> {
     Ok(f64::from(u32::try_from(count)?) / f64::from(u32::try_from(of)?))
 }

@@ -1,4 +1,4 @@
-//! What a rollout asks of the API server: beside its patches, in a pause, and where the server holds it back.
+//! API request counts of a rollout: overhead beyond patches, during a pause, and under throttling.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -10,7 +10,7 @@ use crate::audit::{Asked, Mark};
 use crate::place::{Shop, per, run};
 use crate::say;
 
-/// Every request of the product: patches, those that name a workload, and the rest.
+/// Prints kapr's requests: patches, per-workload requests and shared ones.
 pub fn tell(shop: &Shop<'_>, asked: &[Asked]) -> Result<()> {
     let (patches, others): (Vec<_>, Vec<_>) =
         asked.iter().filter(|one| one.is_of_kapr()).partition(|one| one.is_resize());
@@ -39,7 +39,7 @@ pub async fn pause(shop: &Shop<'_>) -> Result<()> {
     tell(shop, &mark.since()?)
 }
 
-/// A user to whom priority and fairness gives a few requests at once, and no queue.
+/// Runs as a user whom API Priority and Fairness limits to a few concurrent requests and no queue.
 pub async fn limited(shop: &Shop<'_>) -> Result<()> {
     const NAME: &str = "kapr-bench";
     const FLOWS: &str = "flowcontrol.apiserver.k8s.io/v1";
@@ -50,12 +50,12 @@ pub async fn limited(shop: &Shop<'_>) -> Result<()> {
         "subjects": [{"kind": "User", "user": {"name": NAME}}],
         "resourceRules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"], "clusterScope": true}],
     }]}});
-    let rights = json!({
+    let binding = json!({
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
         "subjects": [{"kind": "User", "name": NAME}],
     });
     for (version, kind, mut object) in [
-        ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", rights),
+        ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", binding),
         (FLOWS, "PriorityLevelConfiguration", level),
         (FLOWS, "FlowSchema", flow),
     ] {
@@ -68,7 +68,7 @@ pub async fn limited(shop: &Shop<'_>) -> Result<()> {
     let took = run(shop.change("rollout", &shop.more_cpu())?.args(["--as", NAME]))?;
     shop.settle().await?;
     let refused = mark.since()?.iter().filter(|one| one.is_of_kapr() && one.response_status.code == 429).count();
-    ensure!(refused > 0, "the server has held nothing back");
+    ensure!(refused > 0, "the server throttled no request");
     say(&format!(
         "{} pods under priority and fairness: {took:.1?}, {refused} requests answered with 429",
         shop.pods.len()

@@ -1,4 +1,4 @@
-//! How fast the program starts, and how large it is.
+//! Startup time and binary size.
 
 use std::process::Command;
 use std::time::Duration;

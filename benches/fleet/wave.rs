@@ -12,15 +12,15 @@ use crate::memory::used;
 use crate::place::{Shop, median, per, run};
 use crate::say;
 
-/// Pods of the kubectl loops; what they take is scaled to the whole wave.
+/// Pods patched by the kubectl loops; their time is scaled to the whole wave.
 const ONE_BY_ONE: usize = 60;
 const EIGHT_AT_ONCE: usize = 240;
 
-/// A wave as the API server saw it.
+/// A wave's timing from the audit log.
 struct Wave {
-    /// From the first patch to the last answer.
+    /// From the first patch to the last response.
     patched: Duration,
-    /// From the first patch to the last report of a node.
+    /// From the first patch to the last pod status update.
     applied: Duration,
     of_kapr: Vec<Asked>,
 }
@@ -30,15 +30,15 @@ impl Wave {
         shop.settle().await?;
         let mut asked = mark.since()?;
         let patches = asked.iter().filter(|one| one.is_resize());
-        ensure!(patches.clone().count() == shop.pods.len(), "the audit log has not one patch for each pod");
+        ensure!(patches.clone().count() == shop.pods.len(), "expected one patch per pod in the audit log");
         let (patched, applied) = (span(patches), span(asked.iter().filter(|one| one.is_resize() || one.is_report())));
         asked.retain(Asked::is_of_kapr);
         Ok(Self { patched, applied, of_kapr: asked })
     }
 }
 
-/// `rounds`: each pair is measured that often, in turn. Means are compared: the server collects its garbage in some rounds and not
-/// in others, and a median would be that of either kind.
+/// Alternates kapr and the bare client for `rounds` rounds. Compares means, because the server collects garbage in only
+/// some rounds and a median would hide that.
 pub async fn measure(shop: &Shop<'_>, rounds: usize) -> Result<()> {
     let (place, count) = (shop.place, shop.pods.len());
     let loops = loops(shop).await?;
@@ -81,7 +81,7 @@ pub async fn measure(shop: &Shop<'_>, rounds: usize) -> Result<()> {
     say(&format!("  requests per resized pod: {each:.3} (target <= 1.05); writes of the record: {writes}"))
 }
 
-/// What kubectl takes for the same patches, one by one and eight at once, scaled to all pods.
+/// kubectl's time for the same patches, sequentially and eight at a time, scaled to all pods.
 async fn loops(shop: &Shop<'_>) -> Result<(Duration, Duration)> {
     let pods = &shop.pods;
     let all = u32::try_from(pods.len())?;
@@ -99,7 +99,7 @@ async fn loops(shop: &Shop<'_>) -> Result<(Duration, Duration)> {
     shop.settle().await?;
     let more = &pods[..EIGHT_AT_ONCE.min(pods.len())];
     let mut body = patch("", &shop.more_cpu());
-    // xargs has one body for all.
+    // xargs sends the same body to every pod, so it cannot have a UID.
     if let Some(object) = body.as_object_mut() {
         object.remove("metadata");
     }

@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_of_ones_own_has_a_name_a_line_and_a_text() {
+    fn promql_flags_parse_into_name_threshold_and_query() {
         let check = parse_promql("errors>0.01=sum(rate(x{a=\"b\"}[$window]))").unwrap();
         assert_eq!((check.name.as_str(), check.above, check.below), ("errors", Some(Decimal::percent(1)), None));
         assert_eq!(check.query, "sum(rate(x{a=\"b\"}[$window]))");
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn no_flag_is_no_patch_and_a_query_is_an_evaluator() {
+    fn promql_implies_its_evaluator_and_no_flags_give_no_patch() {
         assert_eq!(AnalysisFlags::default().patch(), None);
         let flags = AnalysisFlags { promql: vec![parse_promql("e>1=q").unwrap()], ..AnalysisFlags::default() };
         let patch = flags.patch().unwrap();

@@ -169,16 +169,16 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
     let template = template(session, &reference).await?;
     // Without read permission, render the policy as if none were installed.
     let installed = session.cluster.installed(Some(&reference)).await.unwrap_or_default();
-    let born = match (order.mode, order.owners.first()) {
+    let new_pod = match (order.mode, order.owners.first()) {
         (Persist::Pods, Some(owner)) => match session.cluster.born(&reference, owner, None).await? {
-            Ok(born) => Some(born),
+            Ok(pod) => Some(pod),
             Err(Refused(reason)) => {
                 return Err(CommandError::refused(format!("a new pod would be rejected: {reason}")));
             }
         },
         _ => None,
     };
-    match persist::decide(&order, &template, born.as_ref(), &installed) {
+    match persist::decide(&order, &template, new_pod.as_ref(), &installed) {
         Decision::Carried => tell(&format!("the template of {reference} already has these values\n")),
         Decision::Refused(reason) => return Err(CommandError::refused(reason)),
         Decision::Write { drafts } => {

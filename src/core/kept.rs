@@ -16,8 +16,8 @@ pub fn notes(record: &Record, workload: &WorkloadView, target: &ContainerResourc
 
 fn new_pods(known: &Persistence, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> String {
     let Persistence { run, revision, .. } = known;
-    let born = born_with(target, &workload.template);
-    let values = if born.is_empty() { "the values".to_owned() } else { words(&born) };
+    let new_pod = born_with(target, &workload.template);
+    let values = if new_pod.is_empty() { "the values".to_owned() } else { words(&new_pod) };
     let until = if persist.is_none() {
         "even after this run (use --persist to keep its values)"
     } else {
@@ -68,7 +68,7 @@ mod tests {
         NEXT,
         "revision aaaaaaaaaa of run 1 is persisted in the template: new pods get app: requests.cpu 100m from the template until this run's values are persisted"
     )]
-    fn new_pods_are_told_of_before_the_run(#[case] carried: bool, #[case] persist: Persist, #[case] want: &str) {
+    fn the_note_says_what_new_pods_get(#[case] carried: bool, #[case] persist: Persist, #[case] want: &str) {
         let at = Timestamp::UNIX_EPOCH;
         let persisted = carried.then_some(at);
         let known = Persistence { run: 1, revision: run_started().revision, mode: NEXT, since: at, persisted };
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_is_delivered_will_differ() {
+    fn a_managed_template_gets_a_drift_warning() {
         let mut web = workload("requests.cpu=100m");
         web.delivery = Some(Delivery::ArgoCd);
         let told = |persist| notes(&Record::default(), &web, &ContainerResources::new(), persist);

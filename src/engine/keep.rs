@@ -42,14 +42,14 @@ async fn attempt(policies: &dyn Policies, order: &Order) -> Result<Kept, Cluster
     let Some(template) = template.filter(|template| template.uid == order.uid) else {
         return Ok(Kept::Failed { message: format!("{workload} is gone"), left: false });
     };
-    let born = match (order.mode, order.owners.first()) {
+    let new_pod = match (order.mode, order.owners.first()) {
         (persist::Persist::Pods, Some(owner)) => match policies.born(workload, owner, None).await? {
-            Ok(born) => Some(born),
+            Ok(pod) => Some(pod),
             Err(Refused(message)) => return Ok(fail(policies, order, message).await),
         },
         _ => None,
     };
-    let drafts = match persist::decide(order, &template, born.as_ref(), &installed) {
+    let drafts = match persist::decide(order, &template, new_pod.as_ref(), &installed) {
         Decision::Carried => return Ok(Kept::Carried),
         Decision::Refused(message) => return Ok(fail(policies, order, message).await),
         Decision::Write { drafts } => drafts,

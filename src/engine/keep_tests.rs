@@ -124,7 +124,7 @@ fn order(cpu: &str, revision: &str) -> Order {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_policy_counts_once_it_was_seen_to_act() {
+async fn installation_waits_until_the_policy_is_active() {
     let memory = Memory::with("100m", None);
     assert_eq!(keep(&memory, &order("250m", "aaaa")).await, Kept::Waiting);
     assert!(memory.0.lock().unwrap().active.is_some());
@@ -144,7 +144,7 @@ async fn a_refused_policy_leaves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waits_is_taken_away_and_seen_to_be_gone() {
+async fn a_pending_policy_is_removed_and_verified_gone() {
     let memory = Memory::with("100m", None);
     keep(&memory, &order("250m", "aaaa")).await;
     assert_eq!(clear_waiting(&memory, &web(), None).await.unwrap(), Some("aaaa".to_owned()));
@@ -153,7 +153,7 @@ async fn what_waits_is_taken_away_and_seen_to_be_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_template_has_stays_held_when_the_next_is_taken_away() {
+async fn removing_a_pending_revision_keeps_the_persisted_one() {
     let memory = Memory::with("100m", None);
     keep(&memory, &order("250m", "aaaa")).await;
     memory.change("100m");

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prometheus_is_known_by_name_or_label_and_its_web_port_is_taken() {
+    fn services_match_by_name_or_label_and_use_the_web_port() {
         let operated =
             candidate(&service("prometheus-operated", ("a", "b"), &[("grpc", 10901), ("web", 9090)])).unwrap();
         assert_eq!((operated.rank, operated.service.to_string().as_str()), (0, "monitoring/prometheus-operated:web"));

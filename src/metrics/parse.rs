@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_are_found_under_another_name() {
+    fn a_renamed_pod_label_is_used() {
         let text = r#"{"status":"success","isPartial":true,"data":{"result":[
             {"metric":{"pod":"agent","exported_pod":"web-0"},"value":[1.5,"1"]}]}}"#;
         let body = parse(text.as_bytes(), &"pod=exported_pod".parse().unwrap()).unwrap();
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_or_something_else_is_an_error() {
+    fn truncated_or_non_json_input_is_an_error() {
         let parse = |text: &str| super::parse(text.as_bytes(), &LabelNames::default());
         assert!(parse(r#"{"status":"success","data":{"result":[{"metric":{"pod":"w"#).unwrap_err().is_eof());
         assert!(parse("<html>").is_err());

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bars_stand_under_and_over_the_line_of_the_new_value() {
+    fn bars_are_drawn_relative_to_the_new_value() {
         let highest = vec![Some(50 << 20), Some(60 << 20), None, Some(200 << 20), Some(0), Some(60 << 20)];
         let line = Line { highest, ..Line::default() };
         let want = ["│───█──│ new limit 128Mi, at most 200Mi", "│   █  │", "│▂▄ █ ▄│", "│██?█ █│"];

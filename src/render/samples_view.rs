@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bar_is_as_long_as_its_value_with_a_stroke_at_the_line() {
+    fn a_bar_shows_its_value_and_cutoff() {
         assert_eq!(bar(&pod("a", measured(40), Fails::Yes), Decimal::ONE), "█████┃██············");
         assert_eq!(bar(&pod("a", measured(0), Fails::No), Decimal::ONE), "·····┃··············");
         assert_eq!(bar(&pod("a", State::NoSeries, Fails::Perhaps), Decimal::ONE), "?????┃??????????????");
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_of_a_step_are_told_in_order_with_their_pods() {
+    fn a_measurement_lists_its_pods() {
         let look = Look {
             evaluator: "cpu-throttling".into(),
             at: Timestamp::UNIX_EPOCH,

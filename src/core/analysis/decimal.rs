@@ -187,14 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn no_number_is_no_decimal() {
+    fn non_finite_and_huge_floats_are_rejected() {
         for value in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 1e300] {
             assert_eq!(Decimal::from_f64(value), None);
         }
     }
 
     #[test]
-    fn rounds_for_people() {
+    fn precision_rounds_half_away_from_zero() {
         assert_eq!(format!("{:.2}", Decimal::millionths(305_000)), "0.31");
         assert_eq!(format!("{:.0}", Decimal::millionths(999_999)), "1");
     }

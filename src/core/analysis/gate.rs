@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn row_12_the_gate_is_window_and_lag_and_interval_and_skew() {
+    fn settle_time_is_window_plus_lag_interval_and_skew() {
         let server = Server { interval: Duration::from_secs(15), skew: Duration::from_secs(2) };
         let length = length(&AnalysisPolicy::default(), &server);
         assert_eq!(length, Duration::from_secs(300 + 30 + 15 + 2));
@@ -126,14 +126,14 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_or_a_break_of_readiness_starts_the_wait_again() {
+    fn a_restart_or_readiness_change_resets_the_gate() {
         assert_eq!(settled(&pod(0, 0), &targeted(), Some(at(100))), Ok(at(100)));
         assert_eq!(settled(&pod(150, 0), &targeted(), Some(at(100))), Ok(at(150)));
         assert_eq!(settled(&pod(150, 160), &targeted(), Some(at(100))), Ok(at(160)));
     }
 
     #[test]
-    fn row_13_a_pod_that_is_not_at_target_holds_the_gate_shut() {
+    fn a_pod_not_at_target_keeps_the_gate_closed() {
         let gate = Gate::new([("a".into(), Ok(at(1))), ("b".into(), Err(Unsettled::NotAtTarget))], Duration::ZERO);
         assert_eq!(gate.opens, None);
         assert!(!gate.is_open(Timestamp::MAX));

@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_patch_wins_where_it_speaks_and_reads_as_people_write() {
+    fn a_patch_overrides_only_its_own_fields() {
         let text =
             r#"{"evaluators":["cpu-throttling","memory-headroom:0.9"],"threshold":"30%","lookback":"2m","percent":10}"#;
         let patch: AnalysisPatch = serde_json::from_str(text).unwrap();

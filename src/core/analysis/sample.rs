@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn row_26_the_greatest_container_decides() {
+    fn the_highest_container_value_decides() {
         let sample = of(&[("app", measured(10)), ("proxy", measured(40)), ("log", State::Idle)]);
         assert_eq!((&*sample.container, sample.state), ("proxy", measured(40)));
     }
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_without_the_question_do_not_count() {
+    fn inapplicable_containers_are_ignored() {
         assert_eq!(of(&[("app", measured(10)), ("log", State::NotApplicable)]).state, measured(10));
         assert_eq!(of(&[("log", State::NotApplicable)]).state, State::NotApplicable);
         assert_eq!(of(&[("log", State::NotApplicable), ("app", State::Idle)]).state, State::Idle);

@@ -229,7 +229,7 @@ mod tests {
     )]
     #[case("https://p.example?s3cret", "https://p.example?REDACTED", "https://p.example")]
     #[case("https://p.example?extra_filters%5B%5D=a", "https://p.example?extra_filters%5B%5D=a", "https://p.example")]
-    fn addresses_are_kept_and_shown_without_secrets(#[case] url: &str, #[case] kept: &str, #[case] seen: &str) {
+    fn urls_are_stored_and_shown_without_secrets(#[case] url: &str, #[case] kept: &str, #[case] seen: &str) {
         let source = source(url);
         assert_eq!((source.redacted().url.as_deref(), source.to_string().as_str()), (Some(kept), seen));
         assert_eq!(source.redacted().redacted(), source.redacted());
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn only_headers_that_are_known_to_be_no_secret_are_kept() {
+    fn only_known_non_secret_headers_are_stored() {
         let headers = [("X-Scope-OrgID", "team-a"), ("X-Api-Key", "s3cret"), ("Authorization", "Bearer s3cret")];
         let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let source = PrometheusSource { headers: BTreeMap::from(headers), ..source("https://p.example") };
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_goes_on_gets_what_is_missing_and_keeps_the_rest() {
+    fn resume_merges_given_credentials_into_stored_settings() {
         let headers = BTreeMap::from([("X-Api-Key".to_owned(), "s3cret".to_owned())]);
         let ca_file = Some("ca.pem".to_owned());
         let kept =

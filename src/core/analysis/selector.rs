@@ -111,19 +111,19 @@ mod tests {
     #[case(WorkloadKind::Deployment, "web", "web-[a-z0-9]{1,10}-[a-z0-9]{5}")]
     #[case(WorkloadKind::StatefulSet, "db.v1", "db[.]v1-[0-9]+")]
     #[case(WorkloadKind::DaemonSet, "log", "log-[a-z0-9]{5}")]
-    fn row_51_anchored_by_the_form_of_the_names(#[case] kind: WorkloadKind, #[case] name: &str, #[case] want: &str) {
+    fn the_pod_regex_follows_the_workload_kind(#[case] kind: WorkloadKind, #[case] name: &str, #[case] want: &str) {
         assert_eq!(selector(&workload(kind, name), &PrometheusSource::default()).pods(), want);
     }
 
     #[test]
-    fn a_name_that_is_cut_in_pod_names_is_asked_by_its_beginning() {
+    fn a_long_name_is_matched_by_prefix() {
         let long = "x".repeat(60);
         let pods = selector(&workload(WorkloadKind::Deployment, &long), &PrometheusSource::default()).pods();
         assert_eq!(pods, format!("{}.*", "x".repeat(45)));
     }
 
     #[test]
-    fn row_29_and_50_the_pods_cgroup_is_left_out_and_labels_are_put_in() {
+    fn matchers_exclude_the_pod_cgroup_and_add_custom_labels() {
         let labels = BTreeMap::from([("cluster".to_owned(), "prod\"1".to_owned())]);
         let label_names = "pod=pod_name".parse().unwrap();
         let source = PrometheusSource { labels, label_names, ..PrometheusSource::default() };

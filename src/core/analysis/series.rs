@@ -201,13 +201,13 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_that_began_again_keeps_what_it_had() {
+    fn a_counter_reset_keeps_the_earlier_increase() {
         let trace = points(&[(0, 100.0), (15, 150.0), (30, 20.0), (45, 40.0)]).unwrap();
         assert_eq!((trace.resets, trace.count()), (1, 90));
     }
 
     #[test]
-    fn what_is_no_number_and_what_is_out_of_order_is_left_out() {
+    fn non_finite_and_out_of_order_points_are_ignored() {
         let trace = points(&[(0, f64::NAN), (15, 1.0), (15, 2.0), (10, 7.0), (30, f64::INFINITY)]).unwrap();
         assert_eq!((trace.samples, trace.count()), (1, 0));
         assert_eq!(points(&[(0, f64::NAN)]), None);

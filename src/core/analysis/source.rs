@@ -222,7 +222,7 @@ mod tests {
     #[case("a/b/c")]
     #[case("monitoring/:9090")]
     #[case("monitoring/p:9090?x")]
-    fn what_is_no_service(#[case] text: &str) {
+    fn invalid_services_are_rejected(#[case] text: &str) {
         assert!(text.parse::<ServiceRef>().is_err());
     }
 
@@ -232,7 +232,7 @@ mod tests {
     #[case("pods=x", Err("expected LABEL=NAME, where LABEL is namespace, pod or container"))]
     #[case("pod", Err("\"\" is not a valid label name"))]
     #[case("pod=a-b", Err("\"a-b\" is not a valid label name"))]
-    fn labels_by_other_names(#[case] text: &str, #[case] want: Result<(&str, &str, &str), &str>) {
+    fn label_names_are_parsed(#[case] text: &str, #[case] want: Result<(&str, &str, &str), &str>) {
         let names = text.parse::<LabelNames>();
         let names = names.as_ref().map(|names| (&*names.namespace, &*names.pod, &*names.container));
         assert_eq!(names.map_err(String::as_str), want);

@@ -175,12 +175,12 @@ fn undecided(rule: Rule, comparison: &Comparison<'_>) -> Why {
     let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.standing() == standing).count();
     let unknown = of(Standing::Unknown);
     // Definitely above the cutoff, but with no control group.
-    let unheld = |pod: &&Judged<'_>| {
+    let uncompared = |pod: &&Judged<'_>| {
         pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.line))
     };
-    let unheld = comparison.judged.iter().filter(unheld).count();
-    if unknown == 0 || unheld > 0 && rule.aggregation != Aggregation::Average {
-        Why::NoControl { pods: unheld.max(1) }
+    let uncompared = comparison.judged.iter().filter(uncompared).count();
+    if unknown == 0 || uncompared > 0 && rule.aggregation != Aggregation::Average {
+        Why::NoControl { pods: uncompared.max(1) }
     } else {
         Why::Unknown { unknown, expected }
     }

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_of_the_rules() {
+    fn limits_derive_from_lookback_interval_and_lag() {
         let window = Window {
             end: Timestamp::from_second(1_000).unwrap(),
             lookback: Duration::from_mins(5),
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cgroup_path_says_whose_it_is() {
+    fn a_cgroup_path_identifies_its_pod() {
         let uid = "0b1d2c3e-1111-2222-3333-444455556666";
         let systemd = "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-pod0b1d2c3e_1111_2222_3333_444455556666.slice/cri-containerd-aa.scope";
         assert!(may_be_of(&format!("/kubepods/burstable/pod{uid}/aa"), uid));

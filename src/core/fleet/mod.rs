@@ -206,7 +206,7 @@ mod tests {
     #[case("auto", 200, 20)]
     #[case("auto", 5_000, 32)]
     #[case("7", 3, 7)]
-    fn so_many_at_once(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
+    fn parallel_resolves_to_a_count(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
         assert_eq!(text.parse::<Parallel>().unwrap().of(workloads), want);
     }
 
@@ -215,18 +215,18 @@ mod tests {
     #[case("0", 200, 0)]
     #[case("5%", 200, 10)]
     #[case("5%", 19, 0)]
-    fn so_many_may_fail(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
+    fn max_failed_resolves_to_a_count(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
         assert_eq!(text.parse::<MaxFailed>().unwrap().of(workloads), want);
     }
 
     #[test]
-    fn numbers_that_mean_nothing_are_refused() {
+    fn invalid_numbers_are_rejected() {
         assert!(["", "0", "-1", "all"].iter().all(|text| text.parse::<Parallel>().is_err()));
         assert!(["", "-1", "101%", "%", "few"].iter().all(|text| text.parse::<MaxFailed>().is_err()));
     }
 
     #[test]
-    fn a_wave_begins_when_the_one_before_is_over() {
+    fn a_wave_starts_after_the_previous_one_finishes() {
         let places = [0, 0, 1].map(|wave| Place { wave, cluster: 0 });
         let mut fleet = Fleet::new(places, 2, 0);
         assert_eq!([fleet.begin(), fleet.begin(), fleet.begin()], [Some(0), Some(1), None]);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_cluster_holds_up_no_other() {
+    fn an_unresponsive_cluster_does_not_block_others() {
         let places = [0, 0, 0, 1, 1].map(|cluster| Place { wave: 0, cluster });
         let mut fleet = Fleet::new(places, 2, 0);
         let begun = std::iter::from_fn(|| fleet.begin()).collect::<Vec<_>>();
@@ -266,7 +266,7 @@ mod tests {
         /// In any completion order: concurrency stays within the limit, nothing starts once the budget is exceeded,
         /// every started workload ends, and all workloads start while the budget holds.
         #[test]
-        fn laws(
+        fn scheduling_invariants_hold(
             waves in prop::collection::vec(0_usize..3, 1..30),
             parallel in 1_usize..6,
             max_failed in 0_usize..4,

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_point_has_the_place_of_its_part_and_a_gap_stays_empty() {
+    fn points_fill_their_buckets_and_gaps_stay_empty() {
         let at = |second| Timestamp::from_second(second).unwrap();
         let points =
             [(600, 0.1), (1200, 0.25), (2400, f64::NAN)].map(|(second, value)| Point { at: at(second), value });

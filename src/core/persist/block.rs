@@ -130,7 +130,7 @@ mod tests {
     #[case(Key::LimitsMemory, "1000000000", "1G")]
     #[case(Key::LimitsMemory, "128974848000m", "123Mi")]
     #[case(Key::LimitsMemory, "0", "0")]
-    fn quantities_are_spelled_as_the_server_does(#[case] key: Key, #[case] text: &str, #[case] want: &str) {
+    fn quantities_use_the_canonical_form(#[case] key: Key, #[case] text: &str, #[case] want: &str) {
         let value =
             if key.is_cpu() { Millicores::parse(text).unwrap().get() } else { Bytes::parse(text).unwrap().get() };
         assert_eq!(spelled(key, value), want);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_manifest_leaves_keys_that_it_does_not_know() {
+    fn applying_a_stale_manifest_keeps_extra_live_keys() {
         let (base, live) =
             (read(r#"{"requests":{"cpu":"50m"}}"#), read(r#"{"limits":{"cpu":"1"},"requests":{"cpu":"1"}}"#));
         assert_eq!(base.applied_over(&live), read(r#"{"requests":{"cpu":"50m"},"limits":{"cpu":"1"}}"#));

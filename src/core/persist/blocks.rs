@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_is_not_there_has_no_block() {
+    fn a_missing_container_yields_no_blocks() {
         assert_eq!(Blocks::new(&template(&json!({})), &containers(&[("web", "requests.cpu=1")]), None), None);
     }
 }

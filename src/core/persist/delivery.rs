@@ -101,7 +101,7 @@ mod tests {
     #[case(json!({"labels": {"app.kubernetes.io/managed-by": "Helm", "helm.toolkit.fluxcd.io/name": "shop"}}), Some(Delivery::Flux))]
     #[case(json!({"labels": {"app.kubernetes.io/managed-by": "kustomize"}, "managedFields": [{"manager": "kubectl"}]}), None)]
     #[case(json!({}), None)]
-    fn who_delivers_a_workload(#[case] meta: Value, #[case] want: Option<Delivery>) {
+    fn the_managing_tool_is_detected(#[case] meta: Value, #[case] want: Option<Delivery>) {
         assert_eq!(Delivery::of(&meta), want);
     }
 }

@@ -149,7 +149,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_can_be_read(all in prop::collection::btree_map("[a-z-]{1,9}", prop::collection::vec(any_block(), 0..3), 0..3)) {
+        fn literals_round_trip(all in prop::collection::btree_map("[a-z-]{1,9}", prop::collection::vec(any_block(), 0..3), 0..3)) {
             let value = read(&lists(&all)).unwrap();
             prop_assert_eq!(serde_json::from_value::<BTreeMap<String, Vec<Block>>>(value).unwrap(), all);
         }
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_form_is_that_of_the_policy() {
+    fn blocks_render_as_cel_literals() {
         let block = serde_json::from_str(r#"{"requests":{"cpu":"50m","memory":"32Mi"},"limits":{"memory":"32Mi"}}"#);
         let all = BTreeMap::from([("app".to_owned(), block.unwrap()), ("side".to_owned(), Block::default())]);
         let want = "{'app': dyn({'requests': {'cpu': '50m', 'memory': '32Mi'}, 'limits': {'memory': '32Mi'}}), 'side': dyn({})}";

@@ -49,13 +49,16 @@ fn the_field_to_change_is_named(#[case] version: &str, #[case] kind: &str, #[cas
 #[case::cronjob(&[("batch/v1", "CronJob", "c", true)], None)]
 #[case::deployment(&[("apps/v1", "Deployment", "d", true)], None)]
 #[case::of_the_core(&[("v1", "ConfigMap", "c", false)], None)]
-#[case::nobody(&[], None)]
-fn who_owns_a_workload(#[case] references: &[(&str, &str, &str, bool)], #[case] want: Option<&str>) {
+#[case::no_owner(&[], None)]
+fn the_owner_is_chosen_from_owner_references(
+    #[case] references: &[(&str, &str, &str, bool)],
+    #[case] want: Option<&str>,
+) {
     assert_eq!(owned("web", references).map(|owner| owner.name).as_deref(), want);
 }
 
 #[test]
-fn an_unknown_owner_is_told() {
+fn an_unknown_owner_gets_a_warning() {
     let mut workload = testing::workload("");
     workload.rivals = owned("api", &[("example.com/v1", "Widget", "w", true)]).map(Rival::Owner).into_iter().collect();
     let want = "deployment/api belongs to Widget w (example.com), whose controller may overwrite its template";
@@ -79,7 +82,7 @@ fn an_unknown_owner_is_told() {
 #[case("service", None)]
 #[case("clusters.cluster.x-k8s.io", None)]
 #[case("cronjob", None)]
-fn types_of_others_on_the_command_line(#[case] typed: &str, #[case] want: Option<&str>) {
+fn operator_managed_types_are_rejected_on_the_command_line(#[case] typed: &str, #[case] want: Option<&str>) {
     let told = written_type(typed, "x").map(|objection| objection.sentence);
     match want {
         Some(want) => assert!(told.as_ref().is_some_and(|told| told.contains(want)), "{told:?}"),

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_can_be_read_back() {
+    fn rendered_policies_parse_back() {
         let forms = installed().iter().map(|policy| policy.form).collect::<Vec<_>>();
         assert_eq!(forms, [Form::Template, Form::Warning, Form::Pods]);
         let policy = &installed()[0];
@@ -198,7 +198,7 @@ mod tests {
     #[case::in_the_manifest("250m", Some("0.25"), Some("aaaaaaaaaa"), Role::Needless)]
     #[case::never_applied("250m", None, Some("aaaaaaaaaa"), Role::PerhapsKeeping)]
     #[case::own_values("300m", Some("300m"), None, Role::Yielding)]
-    fn the_role_of_the_policy_for_the_template(
+    fn the_template_policy_role_follows_the_workload(
         #[case] cpu: &str,
         #[case] manifest: Option<&str>,
         #[case] revision: Option<&str>,
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_policy_for_pods_ends_with_the_template() {
+    fn the_pod_policy_ends_when_the_template_is_updated() {
         let pods = &installed()[2];
         assert_eq!(Role::of(pods, Some(&template("100m", None, None))), Role::Serving);
         assert_eq!(Role::of(pods, Some(&template("250m", None, Some("aaaaaaaaaa")))), Role::Served);

@@ -71,7 +71,7 @@ fn account(record: &Record, live: &Live) -> Account {
 }
 
 fn unread() -> Live {
-    Live::Unread("no right".into())
+    Live::Unread("forbidden".into())
 }
 
 fn seen(template: &str, pods: &[&str]) -> Live {
@@ -99,7 +99,7 @@ fn sums(change: &Change) -> [Option<u64>; 4] {
 #[case::one_went_and_was_replaced(&[(OLD, 5)], 4, "requests.cpu=100m", [Some(1600), Some(400), Some(4 << 30), Some(4 << 30)])]
 #[case::nothing_was_asked_for(&[("limits.memory=1Gi", 1)], 1, "requests.cpu=1", [None, Some(1000), Some(1 << 30), Some(1 << 30)])]
 #[case::only_limits(&[(OLD, 1)], 1, "limits.cpu=1", [Some(400), Some(400), Some(1 << 30), Some(1 << 30)])]
-fn what_pods_ask_for(
+fn requests_are_summed_before_and_after(
     #[case] blocks: &[(&str, usize)],
     #[case] there: usize,
     #[case] target: &str,
@@ -116,7 +116,7 @@ fn what_pods_ask_for(
 #[case::stuck(Some(2), Ending::RollbackIncomplete { cause: asked() }, Effect::Unknown(Unknown::NotRestored { pods: 1 }))]
 #[case::aborted_on_the_way(None, Ending::Aborted { by: "ana".into() }, Effect::Unknown(Unknown::StoppedOnTheWay))]
 #[case::some_went(Some(2), Ending::Persisted, Effect::Unknown(Unknown::WhichPods { at_target: 2, touched: 3 }))]
-fn what_is_not_known_is_no_number(#[case] there: Option<usize>, #[case] ending: Ending, #[case] want: Effect) {
+fn an_unknown_change_has_no_total(#[case] there: Option<usize>, #[case] ending: Ending, #[case] want: Effect) {
     let mut entries = vec![started("requests.cpu=100m"), taken(&[(OLD, 2), (OTHER, 1)])];
     entries.extend(there.map(at_target));
     entries.push(ended(ending));
@@ -124,7 +124,7 @@ fn what_is_not_known_is_no_number(#[case] there: Option<usize>, #[case] ending: 
 }
 
 #[test]
-fn a_run_that_is_not_over_is_in_no_sum() {
+fn an_unfinished_run_is_excluded_from_totals() {
     let record = record(vec![started("requests.cpu=100m"), taken(&[(OLD, 2)]), at_target(2)]);
     let account = account(&record, &unread());
     assert_eq!((account.standing, account.effect), (Standing::Halted, Effect::Unknown(Unknown::NotOver)));
@@ -157,19 +157,19 @@ fn money(#[case] cpu: Option<&str>, #[case] memory: Option<&str>, #[case] beyond
 #[rstest]
 #[case::the_template_has_it("requests.cpu=100m", "InTemplate")]
 #[case::it_does_not(OLD, "kubectl kapr adopt deployment/web -n shop")]
-fn whether_it_lasts(#[case] template: &str, #[case] want: &str) {
+fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[case] want: &str) {
     let account = account(&done(), &seen(template, &["requests.cpu=100m", "requests.cpu=100m"]));
     assert!(format!("{:?}", account.lasting).contains(want), "{:?}", account.lasting);
     assert_eq!(account.undo, Undo::Command("kubectl kapr rollback deployment/web -n shop".into()));
 }
 
 #[test]
-fn what_was_not_observed_is_said() {
+fn gaps_in_observation_are_listed() {
     let gaps = |record: &Record, live: &Live| account(record, live).gaps;
     let one_is_old = seen(OLD, &["requests.cpu=100m", OLD]);
     let want = [Gap::NothingMeasured, Gap::WithoutValues { pods: 1, of: 2 }, Gap::AfterTheEnd];
     assert_eq!(gaps(&done(), &one_is_old), want);
-    assert_eq!(gaps(&done(), &unread())[1], Gap::PodsNotRead("no right".into()));
+    assert_eq!(gaps(&done(), &unread())[1], Gap::PodsNotRead("forbidden".into()));
     assert_eq!(gaps(&done(), &Live::Gone)[1], Gap::WorkloadGone);
     let left = Entry::LeftAlone { why: LeftAlone::Foreign, pods: vec![PodUid::new("uid-1")] };
     let ending = ended(Ending::ValidatedWithoutPersistence);
@@ -178,7 +178,7 @@ fn what_was_not_observed_is_said() {
 }
 
 #[test]
-fn pods_have_what_they_had_and_what_they_have() {
+fn pod_rows_have_previous_and_current_values() {
     let mut live = seen(OLD, &["requests.cpu=100m"]);
     let Live::Seen { pods, .. } = &mut live else { panic!("it was seen") };
     for pod in pods.values_mut() {
@@ -191,7 +191,7 @@ fn pods_have_what_they_had_and_what_they_have() {
 }
 
 #[test]
-fn an_earlier_run_is_told_by_what_is_kept_of_it() {
+fn an_earlier_run_is_reported_from_its_summary() {
     let mut second = testing::run_started();
     (second.run, second.target) = (2, ContainerResources::new());
     let mut record = done();

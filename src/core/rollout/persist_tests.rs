@@ -67,7 +67,7 @@ fn written(step: &Step) -> Vec<&'static str> {
 }
 
 #[test]
-fn without_a_wish_to_persist_the_run_is_over() {
+fn without_persist_the_run_ends() {
     let step = look(proven(Persist::None), None, None);
     assert_eq!(
         (written(&step), step.conclusion),
@@ -76,7 +76,7 @@ fn without_a_wish_to_persist_the_run_is_over() {
 }
 
 #[test]
-fn the_order_follows_its_record_and_is_given_once() {
+fn persistence_is_recorded_first_and_requested_once() {
     let first = look(proven(Persist::Pods), None, None);
     assert_eq!((written(&first), &first.conclusion), (vec!["persisting"], &None));
     let [Effect::Record(_), Effect::Keep(order)] = first.effects.as_slice() else { panic!("{:?}", first.effects) };
@@ -93,7 +93,7 @@ fn the_order_follows_its_record_and_is_given_once() {
 }
 
 #[test]
-fn values_that_cannot_be_kept_are_validated_all_the_same() {
+fn a_persistence_failure_leaves_the_run_validated() {
     let ordered = look(proven(Persist::AdmissionOnNextPodTemplateChange), None, None);
     let failed = Kept::Failed { message: "no".into(), left: false };
     let step = look(ordered.rollout, Some(failed), None);
@@ -104,7 +104,7 @@ fn values_that_cannot_be_kept_are_validated_all_the_same() {
 }
 
 #[test]
-fn an_interrupted_order_is_given_again() {
+fn an_interrupted_request_is_repeated_on_resume() {
     let ordered = look(proven(Persist::Pods), None, None);
     let stopped = look(ordered.rollout, None, Some(Command::Interrupt { signal: 2 }));
     assert_eq!(written(&stopped), ["stopped"]);

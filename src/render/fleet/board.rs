@@ -151,16 +151,16 @@ impl Picture for Board {
             }),
         );
         let foot = Line::new().with(Paint::Faint, "Ctrl-C stops safely; rerun the command to resume");
-        let room = height.saturating_sub(lines.len() + 1);
+        let free_lines = height.saturating_sub(lines.len() + 1);
         let at_work = (0..self.rows.len()).filter(|index| self.rows[*index].is_at_work()).collect::<Vec<_>>();
         let bad = self.bad().collect::<Vec<_>>();
         // Keep failures visible, newest last; running workloads get the remaining lines.
-        let for_bad = bad.len().min((room / 3).max(room.saturating_sub(at_work.len())));
+        let for_bad = bad.len().min((free_lines / 3).max(free_lines.saturating_sub(at_work.len())));
         let has_contexts = has_contexts(&begun.members);
         let names = at_work.iter().chain(bad.iter().map(|(index, _)| index));
         let column = names.map(|index| text::width(&name(&begun.members[*index], has_contexts))).max().unwrap_or(0);
         let column = column.min(NAME).min(width / 2);
-        let shown = at_work.iter().take(room - for_bad).map(|index| self.at_work(begun, *index, column, now));
+        let shown = at_work.iter().take(free_lines - for_bad).map(|index| self.at_work(begun, *index, column, now));
         lines.extend(shown);
         lines.extend(bad.iter().skip(bad.len() - for_bad).map(|(index, outcome)| {
             let name = name(&begun.members[*index], has_contexts);

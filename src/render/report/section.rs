@@ -242,8 +242,8 @@ fn facts(account: &Account, now: Timestamp, words: Words) -> Vec<(&'static str, 
     facts.extend(
         run.takeovers.iter().map(|next| ("Taken over", format!("{}, {}", (words.quote)(&next.by), minute(next.at)))),
     );
-    let made_room = Some(&run.preempted).filter(|pods| !pods.is_empty());
-    facts.extend(made_room.map(|pods| ("Preemption", (words.quote)(&wording::made_room(pods)))));
+    let preempted = Some(&run.preempted).filter(|pods| !pods.is_empty());
+    facts.extend(preempted.map(|pods| ("Preemption", (words.quote)(&wording::made_room(pods)))));
     facts.extend(run.started.reason.as_deref().map(|reason| ("Reason", (words.quote)(reason))));
     facts.push(("Values from", (words.quote)(&run.started.origin)));
     facts.push(("Program", format!("kubectl-kapr {}", (words.quote)(&run.started.program))));

@@ -108,7 +108,7 @@ fn hostile() -> Vec<Report> {
 }
 
 #[test]
-fn hostile_text_is_no_markup() {
+fn untrusted_text_is_escaped_in_html() {
     for report in hostile() {
         let page = html(&report).unwrap();
         assert_eq!((page.matches("<script").count(), page.matches("<img").count()), (1, 0), "{:?}", report.place);

@@ -1,4 +1,4 @@
-//! Many workloads at once, on the embedded cluster.
+//! Fleet commands against the sandbox.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use super::process::{Cluster, Desk, Ended};
 
 const QUICK: [&str; 4] = ["--steps=50%,100%", "--pause=0s", "--min-ready=1s", "--yes"];
 
-/// Deployments with two pods each; those of `bad` crash with the new value.
+/// Deployments with two pods each; those in `bad` crash after the resize.
 async fn fleet(desk: &Desk, count: usize, bad: &[usize]) -> Cluster {
     fleet_on(SandboxConfig::default(), desk, count, bad).await
 }
@@ -66,7 +66,7 @@ fn rollout(desk: &Desk, flags: &[&str]) -> Ended {
     desk.run(&[&["rollout", "-n", "shop", "-f", "all.yaml", "-o", "json"], &QUICK[..], flags].concat())
 }
 
-/// How it ended for each, by number of workloads.
+/// Workload counts by outcome.
 fn outcomes(ended: &Ended) -> Vec<(String, usize)> {
     let last: Value = serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap();
     assert_eq!((&last["kind"], last["exitCode"].as_i64()), (&"FleetResult".into(), ended.code.map(i64::from)));
@@ -82,7 +82,7 @@ fn counts(all: &[(&str, usize)]) -> Vec<(String, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn others_go_on_when_one_fails_and_the_same_command_does_nothing_twice() {
+async fn others_continue_after_a_failure_and_a_rerun_skips_finished_work() {
     let desk = Desk::new();
     let _cluster = fleet(&desk, 6, &[2]).await;
     let ended = rollout(&desk, &["--parallel=3", "--max-failed=1"]);
@@ -91,14 +91,14 @@ async fn others_go_on_when_one_fails_and_the_same_command_does_nothing_twice() {
     assert_eq!((again.code, outcomes(&again)), (Some(8), counts(&[("refused", 1), ("unchanged", 5)])), "{again:?}");
 }
 
-/// What the cluster has is the same for all of them.
+/// Cluster-wide reads are shared between workloads.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_holds_for_all_is_asked_once() {
+async fn cluster_wide_reads_are_shared() {
     let desk = Desk::new();
     let cluster = fleet(&desk, 12, &[]).await;
     let begun = Instant::now();
     assert_eq!(rollout(&desk, &["--parallel=12"]).code, Some(0));
-    // An answer holds for ten seconds; before and after the question it is asked for.
+    // Responses are cached for ten seconds, and fetched both before and after the confirmation prompt.
     let most = 2 + usize::try_from(begun.elapsed().as_secs() / 10).unwrap();
     let log = cluster.sandbox.requests();
     for what in ["/horizontalpodautoscalers", "/resourcequotas", "/cluster-autoscaler-status"] {
@@ -110,12 +110,12 @@ async fn what_holds_for_all_is_asked_once() {
     let all = reviews.len();
     reviews.sort();
     reviews.dedup();
-    assert!(all <= reviews.len() * most, "{all} questions about {} rights", reviews.len());
+    assert!(all <= reviews.len() * most, "{all} reviews for {} permissions", reviews.len());
 }
 
-/// The API server looks through all pods of a namespace for those of one workload.
+/// A list by label makes the API server scan every pod in the namespace, so a fleet lists only once.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_many_workloads_have_is_listed_and_watched_once() {
+async fn a_large_fleet_lists_and_watches_each_kind_once() {
     let desk = Desk::new();
     let cluster = fleet(&desk, 20, &[3]).await;
     cluster.sandbox.clear_requests();
@@ -128,20 +128,20 @@ async fn what_many_workloads_have_is_listed_and_watched_once() {
         let asked = asked.map(|seen| if seen.query.contains("watch=true") { "watch" } else { "list" });
         assert_eq!(asked.collect::<Vec<_>>(), ["list", "watch"], "{kind}");
     }
-    assert_eq!(left_for_one(&log).len(), 8, "{:#?}", left_for_one(&log));
+    assert_eq!(requests_for_one_workload(&log).len(), 8, "{:#?}", requests_for_one_workload(&log));
 
-    // There is a record and a lease now.
+    // Again, with an existing record and lease.
     let wanted = std::fs::read_to_string(desk.dir.path().join("all.yaml")).unwrap();
     desk.put("all.yaml", wanted.replace("50m", "60m"));
     cluster.sandbox.clear_requests();
     let ended = rollout(&desk, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
     assert_eq!(outcomes(&ended), counts(&[("rolled back", 1), ("validated", 19)]), "{ended:?}");
     let log = cluster.sandbox.requests();
-    assert_eq!(left_for_one(&log).len(), 8, "{:#?}", left_for_one(&log));
+    assert_eq!(requests_for_one_workload(&log).len(), 8, "{:#?}", requests_for_one_workload(&log));
 }
 
-/// What is asked for one of the workloads, beside the patches of its pods.
-fn left_for_one(log: &[Seen]) -> Vec<String> {
+/// The requests for one workload, excluding its pod patches.
+fn requests_for_one_workload(log: &[Seen]) -> Vec<String> {
     let names = |seen: &Seen| String::from_utf8_lossy(&seen.body).contains("\"kapr-deployment-w7\"");
     let own = log.iter().filter(|seen| {
         seen.path.ends_with("w7") || seen.path.contains("w7-") || seen.query.contains("app%3Dw7") || names(seen)
@@ -159,7 +159,7 @@ fn left_for_one(log: &[Seen]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_not_see_all_of_them_reads_each() {
+async fn without_list_permission_each_workload_is_read_separately() {
     let desk = Desk::new();
     let cluster = fleet(&desk, 20, &[]).await;
     let denied = [
@@ -174,7 +174,7 @@ async fn who_may_not_see_all_of_them_reads_each() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_new_begins_when_the_budget_is_spent() {
+async fn no_workload_starts_once_the_failure_budget_is_exceeded() {
     let desk = Desk::new();
     let _cluster = fleet(&desk, 4, &[0]).await;
     let ended = rollout(&desk, &["--parallel=1"]);
@@ -183,7 +183,7 @@ async fn nothing_new_begins_when_the_budget_is_spent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_cluster_after_the_other_and_one_that_is_silent() {
+async fn waves_order_clusters_and_an_unreachable_one_is_skipped() {
     let desk = Desk::new();
     let [_one, two] = two_clusters(&desk).await;
     let ended = rollout_in_both(&desk, &["--waves=two,one", "--parallel=4"]);
@@ -200,7 +200,7 @@ async fn one_cluster_after_the_other_and_one_that_is_silent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fleet_is_undone_and_left_like_one_workload() {
+async fn resume_rollback_and_abort_work_on_a_fleet() {
     let desk = Desk::new();
     let cluster = fleet(&desk, 3, &[]).await;
     let ended = rollout(&desk, &["--parallel=3"]);
@@ -212,7 +212,7 @@ async fn a_fleet_is_undone_and_left_like_one_workload() {
     let undone = all("rollback");
     assert_eq!((undone.code, outcomes(&undone)), (Some(0), counts(&[("rolled back", 3)])), "{undone:?}");
     let last: Value = serde_json::from_str(undone.stdout.lines().last().unwrap()).unwrap();
-    assert_eq!(last["asks"]["millicores"], 300, "six pods ask for 50m more again");
+    assert_eq!(last["asks"]["millicores"], 300, "six pods each request 50m more again");
     let view = cluster.sandbox.view();
     let asks = view.list("pods", "shop").into_iter().filter_map(|pod| {
         let is_ours = pod["metadata"]["name"].as_str()?.starts_with('w');
@@ -248,9 +248,9 @@ async fn several_clusters_are_read_in_one_table() {
     assert_eq!(heads, ["context one", "context two"], "{history:?}");
 }
 
-/// What the Job would do in the cluster is done here, index by index.
+/// Runs the Job's command locally, index by index.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_has_what_it_takes() {
+async fn the_job_manifest_runs_every_workload() {
     let desk = Desk::new();
     let _cluster = fleet(&desk, 3, &[1]).await;
     let flags = ["--steps=50%,100%", "--pause=0s", "--min-ready=1s", "--max-failed=1", "--reason=less is enough"];

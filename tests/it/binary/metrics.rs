@@ -1,4 +1,4 @@
-//! What `check` says of a metrics server holds for the run.
+//! `check` and `plan` agree with `rollout` about the metrics server.
 
 use serde_json::json;
 use wiremock::matchers::any;
@@ -8,7 +8,7 @@ use super::process::{Cluster, Desk};
 use crate::metrics::servers::victoria;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_says_what_a_rollout_is_refused_for() {
+async fn check_reports_the_error_that_refuses_a_rollout() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let server = victoria().await;
@@ -21,9 +21,9 @@ async fn check_says_what_a_rollout_is_refused_for() {
     cluster.is_untouched();
 }
 
-/// A pipeline that asks `plan` first is told the same as the run would be.
+/// `plan --exit-code` refuses what `rollout` would refuse.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_knows_last_week_and_that_is_not_fine() {
+async fn missing_history_is_refused_when_required() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let server = MockServer::start().await;

@@ -1,11 +1,11 @@
-//! From a rollout to `Persisted` on the embedded cluster, and what `export` says of it then.
+//! Persistence and `export` against the sandbox.
 
 use std::time::Duration;
 
 use super::process::{Cluster, Desk};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deploy_of_the_old_manifest_carries_the_values_in() {
+async fn deploying_the_old_manifest_persists_the_values() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
@@ -17,13 +17,13 @@ async fn a_deploy_of_the_old_manifest_carries_the_values_in() {
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}}}]}}}}"#;
     let path = "/apis/apps/v1/namespaces/shop/deployments/web";
     cluster.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", old.into()).await.unwrap();
-    let born = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
+    let created = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
         let pods = view.list("pods", "shop");
         let cpu = |pod: &serde_json::Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "150m";
         let new = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == "kapr.test/busybox:2" && cpu(pod));
         new.count() == 3
     });
-    assert!(born.await.is_ok(), "the new pods are born with the values");
+    assert!(created.await.is_ok(), "the new pods are created with the values");
     let status = run(&["status", "deploy/web"]);
     assert!(status.stdout.contains("Persisted"), "{status:?}");
     let exported = run(&["export", "deploy/web", "--format=json6902"]);
@@ -66,7 +66,7 @@ async fn a_run_says_before_and_after_what_new_pods_get() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_whose_writes_flux_takes_back_is_warned_of() {
+async fn a_field_manager_that_flux_reverts_gets_a_warning() {
     let desk = Desk::new();
     let flux = "name: web, namespace: shop, labels: {kustomize.toolkit.fluxcd.io/name: shop}";
     let _cluster = Cluster::with(&desk, |web| web.replace("name: web, namespace: shop", flux)).await;
@@ -79,14 +79,14 @@ async fn a_name_whose_writes_flux_takes_back_is_warned_of() {
     for (manager, is_warned) in [("kubectl-mine", true), ("kubectl-kapr", false), ("mine", false)] {
         let args = ["adopt", "deploy/web", "--yes", "--hold-timeout=1s", "--field-manager", manager, "--", "true"];
         let ended = run(&args);
-        // `true` brings nothing.
+        // `true` deploys nothing.
         assert_eq!((ended.code, ended.stderr.contains(warning)), (Some(5), is_warned), "{ended:?}");
     }
 }
 
-/// Delivered to a workload that somebody else has in hand, a manifest would replace its pods.
+/// Deploying to a workload that another process has paused would replace its pods.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_held_gets_no_manifest() {
+async fn the_deploy_command_runs_only_if_adopt_paused_the_workload() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
@@ -98,7 +98,7 @@ async fn what_is_not_held_gets_no_manifest() {
     let held = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
         view.list("deployments", "shop").iter().any(|web| web["spec"]["paused"] == true)
     });
-    assert!(held.await.is_ok(), "the other one holds it");
+    assert!(held.await.is_ok(), "the other process pauses it");
     let late = run(&["adopt", "deploy/web", "--yes", "--", "touch", "delivered"]);
     assert!(!matches!(late.code, Some(0)), "{late:?}");
     assert!(!desk.dir.path().join("delivered").exists(), "{late:?}");
@@ -107,8 +107,8 @@ async fn what_is_not_held_gets_no_manifest() {
     assert_eq!(other.wait().unwrap().code(), Some(130));
     assert!(cluster.sandbox.view().list("deployments", "shop").iter().all(|web| web["spec"]["paused"] != true));
 
-    // Held by nobody else, it is run.
+    // Once the workload is free, the command runs.
     let args = ["adopt", "deploy/web", "--yes", "--hold-timeout=2s", "--", "touch", "delivered"];
-    assert_eq!(run(&args).code, Some(5), "it brings nothing");
+    assert_eq!(run(&args).code, Some(5), "it deploys nothing");
     assert!(desk.dir.path().join("delivered").exists());
 }

@@ -1,4 +1,4 @@
-//! `report` of runs that really were, on the embedded cluster.
+//! `report` for real runs against the sandbox.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ fn json(desk: &Desk, args: &[&str]) -> Value {
     serde_json::from_str(&ended.stdout).unwrap()
 }
 
-/// Millicores and MiB that the pods of the last run of a history asked for before and after: added up here, by hand.
+/// Requested millicores and MiB before and after the last run, summed independently of `report`.
 fn summed(history: &Value) -> [u64; 4] {
     let amount = |values: &Value, key: &str| {
         let text = values["requests"][key].as_str()?;
@@ -93,7 +93,7 @@ async fn totals_are_the_sum_of_the_histories() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_reported_is_refused_in_a_sentence() {
+async fn invalid_report_requests_get_clear_errors() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let refused =

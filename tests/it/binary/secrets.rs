@@ -1,4 +1,4 @@
-//! No token, password, key or certificate in any output at any verbosity, in an error, or in the record.
+//! Tokens, passwords, keys and certificates never appear in output at any verbosity, in errors, or in the record.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -14,14 +14,14 @@ use super::process::{Cluster, Desk, Ended};
 use crate::metrics::by_url;
 use crate::tls::Front;
 
-/// In every secret of this file, and nowhere else.
+/// Occurs in every secret in this file, and nowhere else.
 const MARK: &str = "hunter2";
 
 #[track_caller]
-fn keeps_quiet(ended: &Ended) {
+fn assert_no_secret(ended: &Ended) {
     for text in [&ended.stdout, &ended.stderr] {
         assert!(!text.contains(MARK), "{text}");
-        // The same as a header would carry it.
+        // The base64 forms that a header would carry.
         assert!(!text.contains("aHVudGVyMg") && !text.contains("h1bnRlcj"), "{text}");
     }
 }
@@ -52,7 +52,7 @@ const BASIC: &str = "    username: ann\n    password: hunter2-password\n";
 #[case::plugin(&plugin("echo '{\"kind\":\"ExecCredential\",\"status\":{\"token\":\"hunter2-plugin\"}}'"), &[])]
 #[case::flag("    {}\n", &["--token=hunter2-flag"])]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_tells_and_records_none(#[case] user: &str, #[case] flags: &[&str]) {
+async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case] flags: &[&str]) {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let front = Front::before(cluster.served.address()).await;
@@ -67,7 +67,7 @@ async fn a_run_tells_and_records_none(#[case] user: &str, #[case] flags: &[&str]
     let ended = desk.run(&[&rollout[..], flags].concat());
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(ended.stderr.contains("PATCH https://"), "the requests are logged: {}", ended.stderr);
-    keeps_quiet(&ended);
+    assert_no_secret(&ended);
     for verbosity in 0..=9 {
         let level = format!("-v={verbosity}");
         for line in [
@@ -82,14 +82,14 @@ async fn a_run_tells_and_records_none(#[case] user: &str, #[case] flags: &[&str]
             }
             let ended = desk.run(&[line, &[&level], flags].concat());
             assert_eq!(ended.code, Some(0), "{ended:?}");
-            keeps_quiet(&ended);
+            assert_no_secret(&ended);
         }
     }
-    no_object_holds_one(&cluster);
+    assert_no_stored_secret(&cluster);
 }
 
 #[track_caller]
-fn no_object_holds_one(cluster: &Cluster) {
+fn assert_no_stored_secret(cluster: &Cluster) {
     let view = cluster.sandbox.view();
     for plural in ["configmaps", "leases", "pods", "events"] {
         for object in view.list(plural, "shop") {
@@ -98,7 +98,7 @@ fn no_object_holds_one(cluster: &Cluster) {
     }
 }
 
-/// An object as text, what is packed in it included.
+/// An object as text, including its decompressed `binaryData`.
 fn unpacked(object: &Value) -> String {
     use base64::Engine as _;
     let mut text = object.to_string();
@@ -109,7 +109,7 @@ fn unpacked(object: &Value) -> String {
     text
 }
 
-/// Log-ins that do not work, each with its secret in a place where an error could quote it.
+/// Invalid credentials, each with its secret where an error message might quote it.
 #[rstest]
 #[case::token_is_no_header("    token: \"hunter2\\ntoken\"\n")]
 #[case::key_is_no_base64("    client-certificate-data: hunter2!\n    client-key-data: hunter2!\n")]
@@ -133,7 +133,7 @@ fn a_login_that_fails_quotes_nothing(#[case] user: &str) {
         let ended = desk.run(&["status", &level]);
         assert!(matches!(ended.code, Some(1 | 2)), "{ended:?}");
         assert!(ended.stderr.contains("error: "), "{}", ended.stderr);
-        keeps_quiet(&ended);
+        assert_no_secret(&ended);
     }
 }
 
@@ -145,16 +145,16 @@ fn an_address_is_shown_without_its_secrets(#[case] server: &str) {
     let desk = Desk::new();
     desk.put("config", config(&format!("server: '{server}'"), BEARER));
     for line in [&["status", "-v=9"][..], &["check", "-v=9"], &["check", "-o", "json"]] {
-        keeps_quiet(&desk.run(line));
+        assert_no_secret(&desk.run(line));
     }
     desk.put("proxied", config("server: 'http://one.invalid'", BEARER));
     let mut command = desk.command(&["status", "-v=9", "--kubeconfig=proxied", "--server=https://one.invalid"]);
-    keeps_quiet(&command.env("HTTPS_PROXY", "http://ann:hunter2@127.0.0.1:1").output().unwrap().into());
+    assert_no_secret(&command.env("HTTPS_PROXY", "http://ann:hunter2@127.0.0.1:1").output().unwrap().into());
     let mut command = desk.command(&["status", "-v=9", "--kubeconfig=proxied", "--server=https://one.invalid"]);
-    keeps_quiet(&command.env("HTTPS_PROXY", "gopher://ann:hunt/er2hunter2@127.0.0.1:1").output().unwrap().into());
+    assert_no_secret(&command.env("HTTPS_PROXY", "gopher://ann:hunt/er2hunter2@127.0.0.1:1").output().unwrap().into());
 }
 
-/// The way to Prometheus is part of the settings that these print.
+/// These commands print the Prometheus settings.
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_settings_have_no_secrets() {
     let desk = Desk::new();
@@ -164,11 +164,11 @@ async fn printed_settings_have_no_secrets() {
         let ended = desk.run(&[line, &settings[..]].concat());
         assert_eq!(ended.code, Some(0), "{ended:?}");
         assert!(ended.stdout.contains("127.0.0.1:1"), "{ended:?}");
-        keeps_quiet(&ended);
+        assert_no_secret(&ended);
     }
 }
 
-/// A recommendation that only ann gets, with her password.
+/// Serves a recommendation behind basic authentication.
 async fn behind_a_login() -> MockServer {
     let recommendation = "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  \
         workload: {kind: Deployment, name: web}\n  containers: [{name: app, requests: {cpu: 150m}}]\n";
@@ -178,7 +178,7 @@ async fn behind_a_login() -> MockServer {
     source
 }
 
-/// Waits until Prometheus has several points of each pod.
+/// Waits until Prometheus has several samples for each pod.
 pub async fn scraped(prometheus: &str) {
     let (prometheus, end) = (by_url(prometheus, |_| {}), Instant::now() + Duration::from_mins(1));
     let query = "container_memory_working_set_bytes{namespace=\"shop\"}[1m]";
@@ -192,10 +192,10 @@ pub async fn scraped(prometheus: &str) {
     }
 }
 
-/// Every place where a person can put one for Prometheus and for the recommendation, in a run, the runs that go on with it,
-/// and all that is said of them later.
+/// Puts a secret in every Prometheus and recommendation setting that accepts one, then checks the run, its resumes and
+/// all later output.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_prometheus_wants_to_know_is_used_and_kept_nowhere() {
+async fn prometheus_credentials_are_used_but_never_stored() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
@@ -207,7 +207,7 @@ async fn what_prometheus_wants_to_know_is_used_and_kept_nowhere() {
     let prometheus = format!("--prometheus-url=http://ann:hunter2-url@{address}/prometheus?token=hunter2-query");
     let run = |args: &[&str]| {
         let ended = desk.run(args);
-        keeps_quiet(&ended);
+        assert_no_secret(&ended);
         ended
     };
     scraped(&format!("http://{address}/prometheus")).await;
@@ -250,8 +250,8 @@ async fn what_prometheus_wants_to_know_is_used_and_kept_nowhere() {
         assert_eq!(ended.code, Some(0), "{ended:?}");
     }
     let mut proxied = desk.command(&["check", "--prometheus-url=http://p.invalid", "-v=9"]);
-    keeps_quiet(&proxied.env("HTTP_PROXY", "http://ann:hunter2@127.0.0.1:1").output().unwrap().into());
+    assert_no_secret(&proxied.env("HTTP_PROXY", "http://ann:hunter2@127.0.0.1:1").output().unwrap().into());
     let view = cluster.sandbox.view();
     assert!(view.list("configmaps", "shop").iter().any(|object| unpacked(object).contains("REDACTED")));
-    no_object_holds_one(&cluster);
+    assert_no_stored_secret(&cluster);
 }

@@ -1,8 +1,6 @@
-//! The analysis with a real kubelet's counters and a real Prometheus: busy pods whose CPU limit is changed.
-//! Prometheus scrapes every two seconds and gives up after two: on a node that is too loaded to answer in that time there
-//! is no series at all, and these tests fail.
+//! The analysis against a real kubelet and Prometheus, on busy pods whose CPU limit changes.
 //!
-//! A failure, a pass, refusals and the ways in run on both versions, the rest on 1.37 only: the counters are the same.
+//! The scrape timeout is two seconds. A node too loaded to respond in time has no series, and these tests fail.
 
 use jiff::Timestamp;
 use kapr::core::rollout::cause::Cause;
@@ -16,15 +14,15 @@ use super::manifest::{deployment, script, workload};
 use super::{Place, Running, wait_for};
 use crate::metrics::by_url;
 
-/// W = 30 s; the node's counters are read every second, so that a lag of 3 s is enough.
+/// W = 30 s. The node refreshes its counters every second, so a lag of 3 s is enough.
 const WINDOW: [&str; 3] = ["--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s"];
 
-/// W, and W + H: the settle gate without the second of the scrape interval.
+/// W, and W + H: the settle time without the scrape interval.
 const LOOKBACK: i32 = 30;
 const GATE: u32 = 33;
 
-/// Pods that work in bursts of about 36 ms five times a second, with this CPU limit. A limit of 20m holds a burst back
-/// in nearly every period, also on a node whose CPUs are wanted by others; one of 400m never does.
+/// Pods with this CPU limit that work in bursts of about 36 ms, five times a second. A limit of 20m throttles nearly
+/// every period, even on a contended node; 400m never does.
 fn busy(pods: usize, limit: &str) -> Value {
     let work = "while :; do i=0; while [ $i -lt 6000 ]; do i=$((i+1)); done; usleep 150000; done";
     let mut app = script("app", work);
@@ -32,8 +30,8 @@ fn busy(pods: usize, limit: &str) -> Value {
     workload("Deployment", "web", pods, vec![app])
 }
 
-/// Starts a workload and waits until Prometheus knows each of its containers for so many seconds. A node that is starved
-/// misses scrapes.
+/// Starts a workload and waits until Prometheus has `seconds` of data for each container. An overloaded node misses
+/// scrapes.
 fn start(place: &Place, manifest: &Value, pods: usize, seconds: u32) {
     place.start(manifest, pods);
     let prometheus = by_url(&place.prometheus(), |_| {});
@@ -98,17 +96,17 @@ fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) 
     let result = ran.result();
     assert_eq!((&result["outcome"], &result["cause"]["reason"]), (&json!("RolledBack"), &json!("Analysis")));
     place.assert_all_at("web", "limits.cpu", "400m");
-    // One was touched, there and back.
+    // One pod was resized and rolled back.
     let touched = place.pods("web").iter().filter(|pod| pod.json["metadata"]["generation"] == 3).count();
     assert_eq!(touched, 1);
     assert_eq!(place.holder("web"), None);
     is_in_the_record(&place, &at);
-    // The same again is not begun.
+    // The denied revision is refused.
     let again = analyze(&place, "app=limits.cpu=20m", &["--steps=1,100%"]).end().expect(7);
     assert!(again.stderr.contains("denied"), "{}", again.stderr);
 }
 
-/// Samples, query, times and threshold of a failure, in the record and in what is read from it.
+/// Checks a failure's samples, query, times and threshold in the record and in `history`.
 fn is_in_the_record(place: &Place, at: &[Timestamp]) {
     let record = place.record("deployment-web");
     assert_eq!(record.folded.denied.len(), 1);
@@ -146,13 +144,13 @@ fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn what_was_throttled_before_and_stays_the_same_passes(#[values(V1_38)] version: Version) {
+fn an_already_throttled_workload_that_stays_the_same_passes(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "before");
-    // Far above the threshold all the time, and nothing is wrong with the change.
+    // Always far above the threshold, and the change is harmless.
     start(&place, &busy(4, "20m"), 4, GATE + 5);
     let ran = analyze(&place, "app=limits.memory=20Mi", &["--steps=2,100%"]).end().expect(0);
     let looks = looks(&ran.events());
-    // With a control group, and without. A look on a node that is starved for a moment may tell nothing; none may fail.
+    // With and without a control group. Brief node contention may make a measurement inconclusive, but none may fail.
     let found = verdicts(&looks);
     assert!(!found.contains(&"Fail") && found.last() == Some(&"Pass"), "{looks:#?}");
     assert!(number(&looks[0]["canary"]["mean"]) > 0.25, "{looks:#?}");
@@ -163,7 +161,7 @@ fn what_was_throttled_before_and_stays_the_same_passes(#[values(V1_38)] version:
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn without_a_limit_there_is_nothing_to_judge_and_that_is_said(#[values(V1_38)] version: Version) {
+fn without_a_limit_the_evaluator_is_skipped_with_a_warning(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "unlimited");
     start(&place, &deployment("web", 2), 2, 8);
     let ran = analyze(&place, "app=requests.cpu=25m", &["--steps=1"]).end().expect(0);
@@ -184,7 +182,7 @@ fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1
     let refused = |flags: &[&str]| analyze(&place, "app=limits.cpu=200m", flags).end().expect(7).stderr;
     let lag = refused(&["--collection-lag=30s"]);
     assert!(lag.contains("use --lookback 2m or more"), "{lag}");
-    // The interval was measured: the scrapes are a second apart.
+    // The scrape interval is measured, not configured.
     let interval = refused(&["--lookback=3s", "--collection-lag=0s"]);
     assert!(interval.contains("scrapes these pods every") && interval.contains("use --lookback"), "{interval}");
     let other = place.rollout("web", "app=limits.cpu=200m", &["--analyze=cpu-throttling"]).expect(7).stderr;
@@ -195,7 +193,7 @@ fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn the_plain_rule_fails_at_the_first_look(#[values(V1_38)] version: Version) {
+fn the_threshold_alone_fails_on_the_first_measurement(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "plain");
     start(&place, &busy(2, "400m"), 2, 8);
     let plain = ["--steps=1", "--control=none", "--looks=1"];
@@ -213,12 +211,12 @@ enum Moment {
     BetweenLooks,
 }
 
-/// The longest that a step of the new process may take when nothing has to be waited for.
+/// Seconds allowed for the resumed process to act when it has nothing to wait for.
 const SOON: f64 = 15.0;
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn killed_and_resumed_nothing_is_waited_for_twice(
+fn resume_after_a_kill_repeats_no_wait(
     #[values(Moment::Pause, Moment::Gate, Moment::BetweenLooks)] moment: Moment,
     #[values(V1_38)] version: Version,
 ) {
@@ -240,12 +238,12 @@ fn killed_and_resumed_nothing_is_waited_for_twice(
     let taken_over = time(&running.wait_event("taken over", |event| event["kind"] == "Started")["at"]);
     let first = time(&running.wait_event("a look", |event| event["kind"] == "Looked")["look"]["at"]);
     match moment {
-        // The pause ends when it would have, and the gate, which began with it, is open then.
+        // The pause ends on its original schedule. The gate started with it and is open by then.
         Moment::Pause => {
             let waited = between(reached, first);
             assert!((74.0..75.0 + SOON).contains(&waited), "{waited} s after the step was at target");
         }
-        // The lease took longer to end than the gate to open.
+        // The gate opened before the lease expired.
         Moment::Gate => {
             assert!(between(reached, taken_over) > f64::from(GATE));
             assert!(between(taken_over, first) < SOON, "{} s", between(taken_over, first));
@@ -264,7 +262,7 @@ fn killed_and_resumed_nothing_is_waited_for_twice(
     }
 }
 
-/// A pod in the node's network passes on to the Prometheus, which listens on the node's 127.0.0.1 only.
+/// A host-network pod that relays to Prometheus, which listens only on the node's 127.0.0.1.
 fn relay(place: &Place) -> String {
     let prometheus = place.prometheus().rsplit(':').next().unwrap().parse::<u16>().unwrap();
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();

@@ -1,5 +1,5 @@
-//! Kubernetes works through a fleet by itself, with the real image: a pod of the Job dies in the middle, and one workload
-//! cannot live with its values.
+//! A fleet run by an Indexed Job with the real image. One Job pod is deleted midway, and one workload crashes at its
+//! new values.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use super::Version::{self, V1_37};
 use super::manifest::{CPU, deployment, script, workload};
 use super::{Place, wait_for};
 
-/// Ends when the container gets another share of the processor.
+/// Exits when the container's CPU weight changes.
 const SENSITIVE: &str = "v() { cat /sys/fs/cgroup/cpu/cpu.shares /sys/fs/cgroup/cpu.weight 2>/dev/null; }; was=$(v); while [ \"$(v)\" = \"$was\" ]; do sleep 0.2; done";
 
 fn recommendation(name: &str) -> Value {
@@ -42,7 +42,7 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
     std::fs::remove_file(&file).unwrap();
     place.try_kubectl(&["apply", "-f", "-"], &printed.stdout).unwrap();
 
-    // Who works on the workload with two pods is deleted in its first pause.
+    // Delete the Job pod that runs `slow` during its first pause.
     let worker = wait_for("the first pod of `slow` at its value", || {
         (place.count_at("slow", "requests.cpu", "25m") == 1).then(|| place.holder("slow"))?
     });
@@ -64,7 +64,7 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
     place.assert_all_at("slow", "requests.cpu", "25m");
     place.assert_all_at("quick", "requests.cpu", "25m");
     place.assert_all_at("bad", "requests.cpu", CPU);
-    // One run each: the next pod went on with the one that had begun.
+    // One run each: the replacement pod resumed the existing run.
     let listed: Value = serde_json::from_str(&place.kapr(&["status", "-o=json"]).expect(0).stdout).unwrap();
     let runs = listed["items"].as_array().unwrap().iter().map(|one| (&one["run"]["run"], &one["run"]["state"]));
     let want = ["RolledBack", "ValidatedWithoutPersistence", "ValidatedWithoutPersistence"];

@@ -1,5 +1,5 @@
-//! What a real Prometheus tells of last week, where the right answers are known: a week of samples with a peak at one minute,
-//! a burst, a day without data, a restart, a pod that was replaced, and every series twice.
+//! Usage history from a real Prometheus loaded with a known week: a one-minute peak, a burst, a day without data, a
+//! restart, a replaced pod, and every series duplicated.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -31,11 +31,11 @@ impl Drop for Server {
     }
 }
 
-/// One pod from `born` to `dies` in seconds of the week, with its CPU in millicores, memory and restarts at each second.
+/// One pod's lifetime in seconds of the week, with its CPU in millicores, memory and restarts over time.
 struct Life {
     pod: &'static str,
-    born: i64,
-    dies: i64,
+    created: i64,
+    deleted: i64,
     cpu: fn(i64) -> i64,
     memory: fn(i64) -> i64,
     restarts: fn(i64) -> i64,
@@ -43,22 +43,22 @@ struct Life {
 
 const PEAK: i64 = 4 * DAY + 37 * MINUTE;
 const BURST: std::ops::Range<i64> = 2 * DAY..2 * DAY + 60 * MINUTE;
-/// Nobody scraped on the sixth day.
+/// There are no samples for the sixth day.
 const GAP: std::ops::Range<i64> = 5 * DAY..6 * DAY;
 
 const LIVES: [Life; 2] = [
     Life {
         pod: "web-5d5f9d9f6c-aaaaa",
-        born: 0,
-        dies: 3 * DAY,
+        created: 0,
+        deleted: 3 * DAY,
         cpu: |at| if BURST.contains(&at) { 400 } else { 100 },
         memory: |_| 50 * MIB,
         restarts: |_| 3,
     },
     Life {
         pod: "web-5d5f9d9f6c-bbbbb",
-        born: 3 * DAY,
-        dies: 7 * DAY,
+        created: 3 * DAY,
+        deleted: 7 * DAY,
         cpu: |_| 100,
         memory: |at| if at == PEAK { 200 * MIB } else { 60 * MIB },
         restarts: |at| i64::from(at > PEAK),
@@ -73,7 +73,7 @@ fn samples(begin: i64) -> String {
         for job in ["one", "two"] {
             for life in &LIVES {
                 let mut sum = 0.0;
-                for at in (life.born..life.dies).step_by(60).filter(|at| !GAP.contains(at)) {
+                for at in (life.created..life.deleted).step_by(60).filter(|at| !GAP.contains(at)) {
                     let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",job=\"{job}\"", life.pod);
                     let value = value(life, at, &mut sum);
                     let _ = writeln!(out, "{name}{suffix}{{{labels}}} {value} {}", begin + at);
@@ -106,7 +106,7 @@ async fn serve(folder: &Path, begin: i64) -> (Server, String) {
     std::fs::write(&text, samples(begin)).unwrap();
     let data = folder.join("data");
     let mut promtool = Command::new(tools.join("promtool"));
-    // It reads the whole text for each block, and a block has two hours unless it may have more.
+    // promtool rereads the input for each block, so use one block instead of the default two-hour ones.
     let import = ["tsdb", "create-blocks-from", "openmetrics", "--max-block-duration=8d"];
     let made = promtool.args(import).arg(&text).arg(&data).output().unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
@@ -133,9 +133,9 @@ async fn serve(folder: &Path, begin: i64) -> (Server, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-async fn last_week_is_told_as_it_was() {
+async fn usage_history_matches_the_known_week() {
     let folder = tempfile::tempdir().unwrap();
-    // On a whole hour, so that every step of a query falls on the same minutes.
+    // Align to the hour, so that query steps always fall on the same minutes.
     let now = Timestamp::now().as_second() / 3600 * 3600;
     let begin = now - 7 * DAY;
     let (_server, url) = serve(folder.path(), begin).await;
@@ -152,7 +152,7 @@ async fn last_week_is_told_as_it_was() {
     let peak = Timestamp::from_second(begin + PEAK).unwrap();
     assert_eq!((memory.value, &*memory.pod, memory.at), (200 << 20, "web-5d5f9d9f6c-bbbbb", Some(peak)));
     assert_eq!(found.risk(), Risk::Memory);
-    // An hour has twelve samples; the means at its edges are between the two.
+    // An hour has twelve samples; the averages at its edges are partial.
     assert!(matches!(found.above_limit, Some(11..=13)), "{found:?}");
     assert!(matches!(found.above_request, Some(12..=14)), "{found:?}");
     assert!(matches!(found.samples, Some(1700..=1760)), "six days of samples, each pod and copy once: {found:?}");
@@ -161,8 +161,8 @@ async fn last_week_is_told_as_it_was() {
     assert!((SignedDuration::from_hours(23)..=SignedDuration::from_hours(25)).contains(&missing), "{found:?}");
     assert_eq!((found.restarts, found.oom_kills), (Some(1), Some(1)), "each copy of a series once");
 
-    let nobody = Past { container: "other", ..past };
-    let found: Found = look_back(&by_url(&url, |_| {}), &nobody, Timestamp::from_second(now).unwrap()).await.unwrap();
+    let missing = Past { container: "other", ..past };
+    let found: Found = look_back(&by_url(&url, |_| {}), &missing, Timestamp::from_second(now).unwrap()).await.unwrap();
     let (warns, sentence) = found.sentences().remove(0);
     assert!(warns && sentence.contains("usage is unknown"), "{sentence}");
 }

@@ -1,5 +1,5 @@
-//! What keeps validated values, on a real API server: each actor's write to a workload and what becomes of the template.
-//! The policy comes from a run. Most steps are judged by the template alone and need no pod.
+//! Persistence policies on a real API server: the effect of each kind of write on the template. The policy comes from a
+//! run. Most steps check only the template and need no pods.
 
 use std::cell::RefCell;
 
@@ -14,12 +14,12 @@ use super::manifest::{container, deployment, workload};
 const TEMPLATE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
-/// A workload whose template is changed by many.
+/// A workload whose template receives a sequence of writes.
 struct Story<'a> {
     place: &'a Place,
     name: String,
     manifest: Value,
-    /// The template after the last step: nothing else changes it.
+    /// The template after the previous step.
     last: RefCell<Value>,
 }
 
@@ -36,7 +36,7 @@ impl Story<'_> {
             .unwrap_or_default()
     }
 
-    /// CPU requests of the containers, whether the template says that it carries the revision, and whether it has changed.
+    /// Performs a write, then checks the CPU requests, the revision annotation, and whether the template changed.
     #[track_caller]
     fn expect(&self, what: &str, write: impl FnOnce(), cpu: [&str; 3], carries: bool, changes: bool) {
         write();
@@ -52,7 +52,7 @@ impl Story<'_> {
         self.place.kubectl(&[verb, &[&self.name], rest].concat());
     }
 
-    /// Hands a manifest to kubectl: the workload's own, changed.
+    /// Sends a modified copy of the manifest with kubectl.
     fn send(&self, how: &[&str], change: impl FnOnce(&mut Value)) {
         let mut manifest = self.manifest.clone();
         change(&mut manifest);
@@ -77,7 +77,7 @@ fn sized(name: &str, cpu: &str, memory: &str) -> Value {
     container
 }
 
-/// Containers that are spelled as people do, one without limits, and a sidecar.
+/// A manifest with non-canonical quantities, a container without limits, and a sidecar.
 fn manifest(kind: &str) -> Value {
     let mut side = container("side");
     side["resources"] = json!({"requests": {"cpu": "0.01", "memory": "8Mi"}});
@@ -104,7 +104,7 @@ fn what_each_write_does_to_the_template(
     let ran = place.rollout(&name, set, &[&AT_ONCE[..], &more].concat()).expect(0);
     assert_eq!(ran.result()["outcome"], "ValidatedAwaitingPersistence");
 
-    // Nothing that leaves the template alone lets the values in.
+    // Writes that do not change the template do not apply the values.
     if kind != "DaemonSet" {
         story.expect("scale", || story.kubectl(&["scale"], &["--replicas=2"]), BASE, false, false);
     }
@@ -113,7 +113,7 @@ fn what_each_write_does_to_the_template(
     story.expect("the same manifest", || story.send(&["apply"], |_| {}), BASE, false, false);
     story.send(&["diff"], |_| {});
 
-    // A real change of the image: pods are born with the values.
+    // After an image change, new pods have the values.
     story.expect("a new image", || story.send(&["apply"], image(2)), WANT, true, true);
     place.rolled_out(&name);
     let pods = super::wait_for("the old pods to go", || {
@@ -121,7 +121,7 @@ fn what_each_write_does_to_the_template(
         pods.iter().all(|pod| pod.json["spec"]["containers"][0]["image"] == "kapr.test/busybox:2").then_some(pods)
     });
     assert!(pods.iter().all(|pod| pod.has("app", "requests.cpu", "25m")), "{pods:?}");
-    // Whoever looks next writes it down.
+    // The next command to observe this records it.
     let status = place.kapr(&["status", &name, "-o=json"]).expect(0);
     assert_eq!(serde_json::from_str::<Value>(&status.stdout).unwrap()["run"]["state"], "Persisted");
     let record = place.record(&format!("{}-web", kind.to_lowercase()));
@@ -135,11 +135,11 @@ fn what_each_write_does_to_the_template(
     opted_out(&story);
 }
 
-/// The old manifest, however it comes back, changes nothing.
+/// Reapplying the old manifest by any method changes nothing.
 fn held(story: &Story<'_>) {
     for how in [&["apply"][..], &["replace"], &SERVER_SIDE] {
         let what = format!("the old manifest by kubectl {how:?}");
-        // `replace` does not know how many replicas there are, which is no matter of the template.
+        // `replace` resets the replica count, which is not part of the template.
         story.expect(&what, || story.send(how, image(2)), WANT, true, false);
     }
     if story.manifest["kind"] != "DaemonSet" {
@@ -157,7 +157,7 @@ fn held(story: &Story<'_>) {
     assert_eq!(story.template()["spec"]["containers"][0]["image"], "kapr.test/busybox:1", "the image goes back");
 }
 
-/// What somebody wants otherwise is his to have; the other containers keep theirs.
+/// User-set values win; the other containers keep the persisted ones.
 fn own_values(story: &Story<'_>) {
     let own = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = json!("30m");
@@ -182,7 +182,7 @@ fn own_values(story: &Story<'_>) {
     assert_eq!(story.template()["spec"]["containers"][0]["env"].as_array().unwrap().len(), 2);
 }
 
-/// The way out, and a workload that only has the same name.
+/// Opting out, and a workload recreated under the same name.
 fn opted_out(story: &Story<'_>) {
     let place = story.place;
     story.kubectl(&["annotate"], &["kapr.dev/persist=off"]);
@@ -200,7 +200,7 @@ fn opted_out(story: &Story<'_>) {
     assert_eq!(policies(place), [""; 0]);
 }
 
-/// Names of the policies that were made for a namespace.
+/// Names of the policies for this namespace.
 fn policies(place: &Place) -> Vec<String> {
     let kinds = "mutatingadmissionpolicies,mutatingadmissionpolicybindings,validatingadmissionpolicies,validatingadmissionpolicybindings";
     let names = place.kubectl(&["get", kinds, "-o=name"]);
@@ -237,7 +237,7 @@ fn new_pods_get_the_values_before_the_template_has_them(
         (&json!(false), &json!("25m"))
     );
 
-    // Removed, the next pod is an old one again.
+    // Clearing removes the policies and the persistence record.
     place.kapr(&["persist", "clear", &name, "--yes"]).expect(0);
     assert_eq!(policies(&place), [""; 0]);
     assert_eq!(place.record(&format!("{}-web", kind.to_lowercase())).folded.persistence, None);
@@ -245,7 +245,7 @@ fn new_pods_get_the_values_before_the_template_has_them(
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_new_recommendation_clears_the_one_that_waits_and_goes_back_to_it(#[values(V1_38)] version: Version) {
+fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "again");
     place.start(&deployment("web", 2), 2);
     let next_image = || {
@@ -259,7 +259,7 @@ fn a_new_recommendation_clears_the_one_that_waits_and_goes_back_to_it(#[values(V
     place.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
     assert_eq!(next_image(), "25m");
 
-    // While the next one is tried, the first is not carried in any more.
+    // While the next revision is being tested, the first is no longer pending.
     let mut running = place.spawn_rollout("web", "app=requests.cpu=30m", &["--steps=1,100%", "--pause=60s", TEMPLATE]);
     running.wait_at_target(0);
     assert_eq!(next_image(), "20m");
@@ -267,11 +267,11 @@ fn a_new_recommendation_clears_the_one_that_waits_and_goes_back_to_it(#[values(V
     running.end().expect(130);
     let record = place.record("deployment-web");
     assert_eq!(record.folded.runs[0].ending, Ending::ValidatedWithoutPersistence);
-    // Undone, the pods have what they had, which is not what the template says.
+    // The rollback restores the pods' previous values, which differ from the template.
     place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
     place.assert_all_at("web", "requests.cpu", "25m");
 
-    // Carried in, then followed by another: undoing that one leaves the first in the template.
+    // Rolling back a later revision leaves the first one in the template.
     place.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
     place.kubectl(&["scale", "deployment/web", "--replicas=1"]);
     place.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
@@ -287,7 +287,7 @@ fn a_new_recommendation_clears_the_one_that_waits_and_goes_back_to_it(#[values(V
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn refused_before_anything_is_changed_where_there_are_no_such_policies(#[values(V1_34)] version: Version) {
+fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] version: Version) {
     let place = Place::open(version, "persist");
     place.start(&deployment("web", 1), 1);
     let refused = place.rollout("web", "app=requests.cpu=25m", &[TEMPLATE]).expect(7);
@@ -297,7 +297,7 @@ fn refused_before_anything_is_changed_where_there_are_no_such_policies(#[values(
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 }
 
-/// What is kept makes way for the next run, and is back as it was when that is undone.
+/// A run removes a pending policy, and its rollback restores it unchanged.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {

@@ -1,4 +1,4 @@
-//! Persistence where it is not allowed, where it would do harm, and where templates are large.
+//! Persistence edge cases: missing permissions, quotas and very large templates.
 
 use std::collections::BTreeSet;
 
@@ -19,14 +19,14 @@ const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn who_may_not_write_policies_hands_them_to_an_administrator(#[values(V1_38)] version: Version) {
+fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "author");
     place.start(&deployment("web", 1), 1);
     place.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
     place.kubectl(&["create", "role", "resize", "--verb=patch", "--resource=pods/resize"]);
     place.kubectl(&["create", "rolebinding", "resize", "--role=resize", "--user=eve"]);
     let may = ["auth", "can-i", "patch", "pods", "--subresource=resize", "--as=eve"];
-    super::wait_for("the right", || place.try_kubectl(&may, "").ok());
+    super::wait_for("the permission", || place.try_kubectl(&may, "").ok());
 
     let refused = place.rollout("web", "app=requests.cpu=25m", &[TEMPLATE, "--as=eve"]).expect(7);
     for part in
@@ -40,14 +40,14 @@ fn who_may_not_write_policies_hands_them_to_an_administrator(#[values(V1_38)] ve
     assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
     let printed = place.kapr(&["persist", "policy", "deploy/web", "--as=eve"]).expect(0).stdout;
     place.try_kubectl(&["apply", "-f", "-"], &printed).unwrap();
-    // She sees that it acts, although she may not see it.
+    // The user cannot read the policy, but a dry run shows that it is active.
     super::wait_for("the policy to act", || {
         let status = place.kapr(&["persist", "status", "deploy/web", "--as=eve", "-o=json"]).expect(0);
         let status = serde_json::from_str::<Value>(&status.stdout).unwrap();
         assert!(status["policiesUnknown"].as_str().unwrap().contains("forbidden"), "{status}");
         status["nextChangeBrings"].is_string().then_some(())
     });
-    // The next recommendation would compete with it, and she cannot take it away.
+    // The policy would conflict with a new recommendation, and the user cannot remove it.
     let refused = place.rollout("web", "app=requests.cpu=30m", &["--as=eve"]).expect(7);
     assert!(refused.stderr.contains("kubectl delete mutatingadmissionpolicybinding"), "{}", refused.stderr);
     place.assert_all_at("web", "requests.cpu", "25m");
@@ -70,13 +70,13 @@ fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38)] version: Ve
     super::wait_for("the quota to be counted", || {
         place.get(&["resourcequota", "small"])["status"]["used"]["requests.cpu"].as_str().map(str::to_owned)
     });
-    // In place there is room for it, beside a second pod there is not.
+    // The quota fits the resized pod, but not a surge pod as well.
     let refused = place.rollout("web", "app=requests.cpu=40m", &[TEMPLATE]).expect(7);
     assert!(refused.stderr.contains("its next pods would be refused"), "{}", refused.stderr);
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 }
 
-/// What evaluating a policy costs is limited by the API server; an expression that is too costly does nothing.
+/// The API server limits CEL cost, and an expression over the limit has no effect.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Version) {
@@ -111,7 +111,7 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
         owners: BTreeSet::new(),
     };
     let Decision::Write { drafts } = decide(&order, &template, None, &[]) else { panic!("nothing to write") };
-    // An error shall be told, not ignored.
+    // Surface evaluation errors instead of ignoring them.
     let text = drafts[0].text.replace("failurePolicy: Ignore", "failurePolicy: Fail");
     place.try_kubectl(&["apply", "-f", "-"], &text).unwrap();
     let cpu = |template: &Value| template["spec"]["containers"][31]["resources"]["requests"]["cpu"].clone();
@@ -125,7 +125,7 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
     });
     let changed = serde_json::from_str::<Value>(&place.kubectl(&change)).unwrap()["spec"]["template"].clone();
     assert_eq!(cpu(&changed), "30m");
-    // The old manifest comes back: everything is compared, and nothing changes.
+    // Reapplying the old manifest compares every field and changes nothing.
     let mut stale = manifest;
     stale["spec"]["template"]["spec"]["containers"][0]["image"] = json!("kapr.test/busybox:2");
     let held = place.send(&["replace", "-o=json"], &stale);

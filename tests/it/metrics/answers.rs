@@ -1,4 +1,4 @@
-//! What is not an answer, by name.
+//! Classification of error and malformed responses.
 
 use jiff::Timestamp;
 use kapr::metrics::{Metrics as _, Problem};
@@ -25,7 +25,7 @@ async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, 
 #[case::redirect(302, "text/html", "<a href=x>", "returned a redirect")]
 #[case::wrong_path(404, "text/plain", "404 page not found", "no query API at this URL (404)")]
 #[case::no_token(401, "text/plain", "no token", "refused the request (401): no token")]
-#[case::no_right(
+#[case::forbidden(
     403,
     "application/json",
     r#"{"kind":"Status","message":"services is forbidden"}"#,
@@ -70,18 +70,23 @@ async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, 
     "refused the request (400): Client sent an HTTP request to an HTTPS server."
 )]
 #[tokio::test]
-async fn what_is_no_answer(#[case] status: u16, #[case] kind: &str, #[case] body: &str, #[case] want: &str) {
+async fn error_responses_are_classified(
+    #[case] status: u16,
+    #[case] kind: &str,
+    #[case] body: &str,
+    #[case] want: &str,
+) {
     let said = answered(status, kind, body).await.unwrap_err().to_string();
     assert!(said.starts_with(want), "{said}");
 }
 
 #[tokio::test]
-async fn nothing_found_is_an_answer() {
+async fn an_empty_result_is_not_an_error() {
     assert_eq!(answered(200, "application/json", EMPTY).await, Ok(0));
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_is_named_without_its_address_twice() {
+async fn an_unreachable_server_is_named_once() {
     let error = by_url("http://127.0.0.1:1/x", |_| {}).ask("up", Timestamp::UNIX_EPOCH).await.unwrap_err();
     let said = error.to_string();
     assert!(said.starts_with("http://127.0.0.1:1/x: cannot be reached: Connection refused"), "{said}");
@@ -89,7 +94,7 @@ async fn a_server_that_is_not_there_is_named_without_its_address_twice() {
 }
 
 #[tokio::test]
-async fn row_39_a_post_that_is_refused_is_tried_as_get_once() {
+async fn a_rejected_post_is_retried_once_as_get() {
     let server = MockServer::start().await;
     let refused = ResponseTemplate::new(403).set_body_raw("no POST here", "text/plain");
     Mock::given(method("POST")).respond_with(refused).expect(1).mount(&server).await;

@@ -1,5 +1,4 @@
-//! An answer for five thousand pods is read as it comes: its text is never in memory as a whole. It is judged in a
-//! second.
+//! A response for 5,000 pods is streamed without being buffered, and judged within a second.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -32,9 +31,9 @@ const METRICS: [&str; 3] = [
     "container_cpu_usage_seconds_total",
 ];
 
-/// Makes one series after the other when it is asked for.
+/// A transport that generates series on demand.
 struct Large {
-    /// The same for each.
+    /// The points shared by every series.
     points: Arc<str>,
 }
 
@@ -68,18 +67,18 @@ fn series(i: usize, points: &str) -> String {
     )
 }
 
-/// Kilobytes, of a line of `/proc/self/status`.
+/// A field of `/proc/self/status`, in kilobytes.
 fn memory(field: &str) -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     status.lines().find(|line| line.starts_with(field))?.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// The memory of a process is that of all its tests, so this one starts itself again, alone.
+/// Peak memory is per process, so this test reruns itself in a process of its own.
 #[test]
 fn five_thousand_pods_within_sixty_megabytes() {
     const ALONE: &str = "KAPR_TEST_ALONE";
     if std::env::var_os(ALONE).is_some() {
-        // The clock stands still, so that a slow machine does not run into the time limit of an answer.
+        // Pause the clock so that a slow machine does not hit the query timeout.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         return runtime.unwrap().block_on(within_the_limits());
     }
@@ -112,7 +111,8 @@ fn container() -> ExpectedContainer {
     ExpectedContainer { cpu_limit, memory_limit: None, started, running: true, restarts: 0 }
 }
 
-/// The same answer as now and as past; the values of both metrics are the same, so all is throttled, and always was.
+/// Uses the response as both current data and baseline. Both counters are equal, so every pod is and was fully
+/// throttled.
 fn judged_in_a_second(answer: &Answer) {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
     let pods = (0..PODS).map(|i| ExpectedPod {
@@ -137,11 +137,11 @@ fn judged_in_a_second(answer: &Answer) {
     let took = start.elapsed();
     assert_eq!(look.outcome, Outcome::Judged(Verdict::Pass), "{:?}", look.pods.first());
     assert_eq!((look.canary.pods, look.control.pods), (PODS / 2, PODS / 2));
-    // A second in the program that people run. Without optimisation and beside other tests only what grows with the square of
-    // the pods is told from the rest: that would take many minutes.
+    // One second in a release build. A debug build beside other tests can only catch quadratic behavior, which would
+    // take many minutes.
     let most = if cfg!(debug_assertions) { 60 } else { 1 };
     assert!(took < Duration::from_secs(most), "{took:?}");
-    // What is kept of it fits into a record many times.
+    // The recorded form is far smaller than the record limit.
     let kept = serde_json::to_vec(&look.for_record()).unwrap();
     assert!(kept.len() < 20_000, "{} bytes", kept.len());
 }

@@ -1,5 +1,5 @@
-//! The ways to Prometheus and what comes back over them: a fake server for each answer that is not one, the sandbox's
-//! Prometheus through the API server's proxy, and an answer for five thousand pods.
+//! The Prometheus client: its transports, error responses from mock servers, the sandbox's Prometheus through the API
+//! server proxy, and a response for 5,000 pods.
 
 mod answers;
 mod large;
@@ -12,11 +12,11 @@ use kapr::core::analysis::source::PrometheusSource;
 use kapr::metrics::{Call, HttpTransport, Problem, Prometheus, Reply, Transport};
 use kapr::sandbox::Sandbox;
 
-/// A server by its URL.
+/// A client for the server at `url`.
 pub fn by_url(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Prometheus {
     let mut source = PrometheusSource { url: Some(url.to_owned()), ..PrometheusSource::default() };
     change(&mut source);
-    let transport = HttpTransport::new(url, &source).expect("settings that work");
+    let transport = HttpTransport::new(url, &source).expect("valid settings");
     Prometheus::new(source.to_string(), Box::new(transport))
 }
 

@@ -1,4 +1,4 @@
-//! What else speaks Prometheus' API, each as strict as it is: the same questions are answered by all of them.
+//! Mocks of Prometheus-compatible servers with their restrictions. The same queries must work on all of them.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use wiremock::{Mock, MockServer, Request, ResponseTemplate};
 
 use super::by_url;
 
-/// What a server says to a request; `None`: it answers.
+/// A server's rejection of a request; `None` if it accepts it.
 type Refuses = fn(&Asked) -> Option<(u16, &'static str)>;
 
 struct Asked {
@@ -23,7 +23,7 @@ struct Asked {
     path: String,
     header: Box<dyn Fn(&str) -> String + Send>,
     url: BTreeMap<String, String>,
-    /// URL and form.
+    /// URL and form parameters together.
     all: BTreeMap<String, String>,
 }
 
@@ -47,7 +47,7 @@ impl Asked {
     }
 }
 
-/// Exact metric names, and no parameter that is not in its API.
+/// Requires exact metric names and rejects unknown parameters.
 fn google(asked: &Asked) -> Option<(u16, &'static str)> {
     if asked.path != "/v1/projects/p-1/location/global/prometheus/api/v1/query" {
         return Some((404, "<html>"));
@@ -78,7 +78,7 @@ fn mimir(asked: &Asked) -> Option<(u16, &'static str)> {
     ((asked.header)("x-scope-orgid") != "team-a").then_some((401, "no org id"))
 }
 
-/// `OpenShift`'s port for one project: the namespace in the address, and no POST.
+/// `OpenShift`'s tenancy port: requires the namespace in the URL and rejects POST.
 fn tenancy(asked: &Asked) -> Option<(u16, &'static str)> {
     if asked.url.get("namespace").map(String::as_str) != Some("shop") {
         return Some((400, "Bad Request. The \"namespace\" query parameter must be provided.\n"));
@@ -90,7 +90,7 @@ const fn anybody(_: &Asked) -> Option<(u16, &'static str)> {
     None
 }
 
-/// `VictoriaMetrics` without one of its storage nodes. What needs none of them is answered as a whole.
+/// `VictoriaMetrics` with a storage node down. Only `time()` gets a complete result.
 pub async fn victoria() -> MockServer {
     server(anybody, r#""isPartial":true,"#).await
 }
@@ -120,7 +120,7 @@ async fn server(refuses: Refuses, before_data: &'static str) -> MockServer {
     server
 }
 
-/// Asks what `cpu-throttling` asks; answers the metrics that came.
+/// Runs the `cpu-throttling` queries and returns the metric names in the result.
 async fn ask(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Result<Vec<String>, MetricsError> {
     let policy = AnalysisPolicy { evaluators: vec!["cpu-throttling".parse().unwrap()], ..AnalysisPolicy::default() };
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
@@ -140,7 +140,7 @@ async fn ask(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Result<Ve
 #[case::openshift_tenancy_named_in_the_address(tenancy, "?namespace=shop")]
 #[case::thanos(anybody, "?partial_response=false")]
 #[tokio::test]
-async fn each_server_takes_the_questions(#[case] refuses: Refuses, #[case] path: &str) {
+async fn each_server_accepts_the_queries(#[case] refuses: Refuses, #[case] path: &str) {
     let server = server(refuses, "").await;
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, content: &str| {
@@ -172,14 +172,14 @@ async fn each_server_takes_the_questions(#[case] refuses: Refuses, #[case] path:
 )]
 #[case::victoria(anybody, "", "returned a partial result (isPartial): a storage node is unavailable")]
 #[tokio::test]
-async fn a_refusal_is_told_in_the_servers_words(#[case] refuses: Refuses, #[case] path: &str, #[case] want: &str) {
+async fn a_rejection_includes_the_server_message(#[case] refuses: Refuses, #[case] path: &str, #[case] want: &str) {
     let server = server(refuses, r#""isPartial":true,"#).await;
     let error = ask(&format!("{}{path}", server.uri()), |_| {}).await.unwrap_err();
     assert_eq!(error.problem.to_string(), want);
     assert_eq!(error.is_lasting(), !want.contains("isPartial"));
 }
 
-/// A log-in in the address, a token in its query, and a header: each is sent, and none comes back with the server's words.
+/// URL credentials, a query token and a header are each sent, and redacted when the server echoes them.
 #[tokio::test]
 async fn secrets_are_sent_and_not_repeated() {
     let repeats: Refuses = |asked| {

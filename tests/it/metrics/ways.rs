@@ -1,4 +1,4 @@
-//! How a request looks on each way.
+//! Requests over each transport.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ async fn a_url_with_a_prefix_a_token_and_a_tenant() {
         source.bearer_token_file = Some(file.to_string_lossy().into_owned());
         source.headers = BTreeMap::from([("X-Scope-OrgID".to_owned(), "team-a".to_owned())]);
     });
-    // Tokens are rotated while a run lasts.
+    // Tokens rotate during a run.
     for token in ["first\n", "second\n"] {
         std::fs::write(&file, token).unwrap();
         assert_eq!(prometheus.time().await.unwrap().as_millisecond(), 1_796_006_790_781);
@@ -48,9 +48,9 @@ async fn a_url_with_a_prefix_a_token_and_a_tenant() {
     assert!(error.is_lasting() && matches!(error.problem, Problem::Settings(_)), "{error}");
 }
 
-/// As the API server is: by the certificate of its authority, or by its own.
+/// As for the API server, the CA file may hold the CA or the server's own certificate.
 #[tokio::test]
-async fn a_server_is_believed_by_the_file_that_is_named() {
+async fn the_ca_file_verifies_the_server() {
     let server = MockServer::start().await;
     let answer = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
     Mock::given(path("/api/v1/query")).respond_with(answer).expect(2).mount(&server).await;
@@ -68,7 +68,7 @@ async fn a_server_is_believed_by_the_file_that_is_named() {
 }
 
 #[tokio::test]
-async fn basic_authentication_and_the_time_of_the_question() {
+async fn basic_authentication_and_the_evaluation_time_are_sent() {
     let server = MockServer::start().await;
     Mock::given(header("authorization", "Basic YW5hOnMzY3JldA=="))
         .and(body_string_contains("&time=1796006790.005&"))

@@ -1,4 +1,4 @@
-//! Runs whose steps are judged by a Prometheus: what it finds, what it cannot tell, and what a later process still knows.
+//! Runs with analysis: failures, passes, inconclusive results and resuming.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn judged() -> Policy {
     Policy { analysis, ..policy() }
 }
 
-/// 11 pods that use `demand` of CPU, with a limit of 400m or none, scraped for long enough.
+/// 11 pods with this CPU demand and a limit of 400m or none, with enough scrape history.
 async fn stage(demand: &str, limited: bool) -> Stage {
     let limits = if limited { "limits: {cpu: 400m, " } else { "limits: {" };
     let labels = "metadata: {labels: {app: web}}";
@@ -60,7 +60,7 @@ fn looks(run: &Run, step: usize) -> &[Look] {
     &run.steps.iter().find(|record| record.step == step).unwrap().looks
 }
 
-fn times_told(actor: &Actor, kind: &str) -> Vec<Value> {
+fn events_of_kind(actor: &Actor, kind: &str) -> Vec<Value> {
     actor.told().into_iter().filter(|event| event["kind"] == kind).collect()
 }
 
@@ -86,7 +86,7 @@ async fn a_lower_limit_that_throttles_fails_twice_is_rolled_back_and_denied() {
     let run = last_run(&stage).await;
     let verdicts = looks(&run, 0).iter().map(Look::verdict).collect::<Vec<_>>();
     assert_eq!(verdicts, [Some(&Verdict::Fail), Some(&Verdict::Fail)]);
-    // 200m wanted of 120m: throttled in 40 of 100 periods; the control group in none.
+    // A demand of 200m at a limit of 120m is throttled in 40 % of periods; the control group is not throttled.
     let look = &looks(&run, 0)[0];
     assert_eq!((look.canary.mean, look.control.mean), (Some("0.4".parse().unwrap()), Some("0".parse().unwrap())));
     assert_eq!((look.canary.pods, look.control.pods), (2, 9));
@@ -98,7 +98,7 @@ async fn a_lower_limit_that_throttles_fails_twice_is_rolled_back_and_denied() {
 #[case::raised("200m", true, ROOMY)]
 #[case::throttled_before_and_not_touched("600m", true, "app=limits.memory=160Mi")]
 #[tokio::test(start_paused = true)]
-async fn what_does_no_harm_passes(#[case] demand: &str, #[case] limited: bool, #[case] values: &'static str) {
+async fn a_harmless_change_passes(#[case] demand: &str, #[case] limited: bool, #[case] values: &'static str) {
     let stage = stage(demand, limited).await;
     let (_, result) = rollout(&stage, values, judged()).await;
     assert_eq!(result.conclusion, VALIDATED);
@@ -110,12 +110,12 @@ async fn what_does_no_harm_passes(#[case] demand: &str, #[case] limited: bool, #
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_without_a_cpu_limit_have_nothing_to_be_judged_and_it_is_said() {
+async fn pods_without_a_cpu_limit_are_skipped_with_a_warning() {
     let stage = stage("200m", false).await;
     let (actor, result) = rollout(&stage, "app=requests.cpu=150m", judged()).await;
     assert_eq!(result.conclusion, VALIDATED);
     assert_eq!(looks(&last_run(&stage).await, 0)[0].verdict(), Some(&Verdict::Skipped));
-    let notices = times_told(&actor, "Notice");
+    let notices = events_of_kind(&actor, "Notice");
     assert!(
         notices.iter().any(|n| n["message"].as_str().unwrap().contains("does not apply to any pod")),
         "{notices:?}"
@@ -123,7 +123,7 @@ async fn pods_without_a_cpu_limit_have_nothing_to_be_judged_and_it_is_said() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gap_in_the_data_holds_the_run_and_resume_goes_on_when_it_is_over() {
+async fn a_data_gap_holds_the_run_until_it_is_resumed() {
     let stage = stage("200m", true).await;
     stage.sandbox.prometheus(|p| p.scraped_until = Some(stage.clock_now()));
     let (_, result) = rollout(&stage, ROOMY, judged()).await;
@@ -153,7 +153,7 @@ async fn a_prometheus_that_is_down_is_an_error_then_a_hold_and_no_verdict() {
 #[case::rollback(OnInconclusive::Rollback)]
 #[case::go_on(OnInconclusive::Continue)]
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_told_ends_as_the_policy_says(#[case] action: OnInconclusive) {
+async fn an_inconclusive_analysis_follows_the_policy(#[case] action: OnInconclusive) {
     let stage = stage("200m", true).await;
     stage.sandbox.prometheus(|p| p.scraped_until = Some(stage.clock_now()));
     let mut policy = judged();
@@ -167,16 +167,16 @@ async fn what_cannot_be_told_ends_as_the_policy_says(#[case] action: OnInconclus
         ),
         OnInconclusive::Continue | OnInconclusive::Hold => assert_eq!(result.conclusion, VALIDATED),
     }
-    assert!(stage.record().await.folded.denied.is_empty(), "not being able to tell denies nothing");
+    assert!(stage.record().await.folded.denied.is_empty(), "an inconclusive analysis denies nothing");
 }
 
-/// Kills the first process when it is told this, and returns when that was.
+/// Kills the first process when it emits an event of this kind, and returns the time.
 async fn killed_when(stage: &Stage, values: &'static str, kind: &str) -> Timestamp {
     let actor = stage.actor("ann");
     tokio::select! {
         result = actor.act(Wish::Rollout(values, judged())) => panic!("it ended: {result:?}"),
         () = async {
-            while times_told(&actor, kind).is_empty() {
+            while events_of_kind(&actor, kind).is_empty() {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         } => stage.clock_now(),
@@ -188,7 +188,7 @@ async fn killed_when(stage: &Stage, values: &'static str, kind: &str) -> Timesta
 #[case::in_the_settle_gate("AnalysisStarted")]
 #[case::between_the_two_looks("Looked")]
 #[tokio::test(start_paused = true)]
-async fn time_that_was_waited_and_samples_that_were_taken_count_after_a_kill(#[case] kind: &str) {
+async fn elapsed_waits_and_measurements_survive_a_kill(#[case] kind: &str) {
     let stage = stage("200m", true).await;
     let begun = stage.clock_now();
     let killed = killed_when(&stage, THROTTLED, kind).await;
@@ -199,7 +199,7 @@ async fn time_that_was_waited_and_samples_that_were_taken_count_after_a_kill(#[c
     let found = looks(&run, 0);
     assert_eq!(found.len(), 2, "killed at {killed}: {found:?}");
     assert!(looked <= 1 && (looked == 0 || found[0].at <= killed));
-    // Gate and both windows are counted from when the pods were at target: a lease that has to run out (60 s) fits in.
+    // The gate and both windows count from when the pods reached target, so the 60 s lease expiry adds no time.
     let calm = Duration::from_secs(120 + 30 + 15) + LOOKBACK + Duration::from_secs(30);
     let took = stage.clock_now().duration_since(begun).unsigned_abs();
     assert!(took <= calm, "{took:?} against {calm:?}");

@@ -1,4 +1,4 @@
-//! What is validated is carried into the template by the next change, and a later recommendation takes its place.
+//! Persistence of validated values at the next template update, and their replacement by a later run.
 
 use bytes::Bytes;
 use kapr::cluster::Cluster as _;
@@ -20,7 +20,7 @@ async fn persisted(stage: &Stage, cpu: &str, persist: Persist) -> RunResult {
     stage.actor("ann").act(Wish::Rollout(&format!("app=requests.cpu={cpu}"), policy)).await.unwrap()
 }
 
-/// Deploys an image with a manifest that still has the first values. Answers the CPU request that the template has then.
+/// Deploys an image with a manifest that has the original values. Returns the template's resulting CPU request.
 async fn deploy(stage: &Stage, image: &str, dry_run: bool) -> Value {
     let container = json!({"name": "app", "image": image, "resources": {"requests": {"cpu": "100m"}}});
     let patch = json!({"spec": {"template": {"spec": {"containers": [container]}}}}).to_string();
@@ -31,18 +31,18 @@ async fn deploy(stage: &Stage, image: &str, dry_run: bool) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_image_brings_the_values_along() {
+async fn the_next_image_change_persists_the_values() {
     let stage = Stage::eleven().await;
     let result = persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     assert_eq!((result.conclusion, result.exit_code), (AWAITING, 0));
     assert_eq!(deploy(&stage, "kapr.test/busybox:2", false).await, "150m");
     let workload = stage.actor("bob").cluster().workload(&web()).await.unwrap().unwrap();
     assert!(matches!(stage.record().await.news(&workload), Some(Entry::Persisted { .. })));
-    // The old manifest comes back and changes nothing.
+    // Reapplying the old manifest changes nothing.
     assert_eq!(deploy(&stage, "kapr.test/busybox:2", false).await, "150m");
 }
 
-/// What the policies of the cluster say and do.
+/// The names, annotations and specs of the cluster's policies.
 fn policies(stage: &Stage) -> Vec<Value> {
     let view = stage.sandbox.view();
     let all = ["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"].map(|plural| view.list(plural, ""));
@@ -51,7 +51,7 @@ fn policies(stage: &Stage) -> Vec<Value> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waits_makes_way_for_the_next_and_comes_back_with_a_rollback() {
+async fn a_new_run_removes_the_pending_policy_and_rollback_restores_it() {
     let stage = Stage::eleven().await;
     persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     let before = policies(&stage);
@@ -62,7 +62,7 @@ async fn what_waits_makes_way_for_the_next_and_comes_back_with_a_rollback() {
     assert_eq!(record.folded.runs[0].ending, Ending::ValidatedWithoutPersistence);
     assert_eq!(deploy(&stage, "kapr.test/busybox:2", true).await, "100m");
 
-    // Undone, the pods have what they had, not what the template says, and so will those of the next template.
+    // The rollback restores the pods' previous values and the policy that persists them.
     let result = stage.actor("ann").act(Wish::RollBack).await.unwrap();
     assert_eq!(result.kept_again["app"].to_string(), "requests.cpu=150m");
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
@@ -74,7 +74,7 @@ async fn what_waits_makes_way_for_the_next_and_comes_back_with_a_rollback() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_that_is_undone_takes_its_own_policy_away() {
+async fn a_rollback_removes_the_runs_own_policy() {
     let stage = Stage::eleven().await;
     persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     stage.actor("ann").act(Wish::RollBack).await.unwrap();
@@ -83,7 +83,7 @@ async fn a_run_that_is_undone_takes_its_own_policy_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_aborted_run_leaves_what_was_kept_before_it() {
+async fn an_abort_restores_the_previous_policy() {
     let stage = Stage::eleven().await;
     persisted(&stage, "150m", Persist::Pods).await;
     let before = policies(&stage);
@@ -98,18 +98,18 @@ async fn an_aborted_run_leaves_what_was_kept_before_it() {
     assert_eq!(policies(&stage), [Value::Null; 0]);
     let result = stage.actor("bob").act(Wish::Abort).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::Aborted { by: "bob@test".into() }));
-    assert!(result.born_with.is_empty(), "new pods get what was kept: {:?}", result.born_with);
+    assert!(result.born_with.is_empty(), "new pods get the persisted values: {:?}", result.born_with);
     assert_eq!(policies(&stage), before);
 }
 
-/// Who may read policies and not remove them changes nothing, and can leave the run.
+/// A user who can read but not delete policies changes nothing, and can abort the run.
 #[tokio::test(start_paused = true)]
-async fn who_may_not_take_a_policy_away_leaves_everything_as_it_was() {
+async fn without_delete_permission_nothing_changes() {
     let stage = Stage::eleven().await;
     persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     let before = policies(&stage);
-    let right = Denied::new("delete", "admissionregistration.k8s.io", "mutatingadmissionpolicybindings", "");
-    stage.sandbox.deny(vec![right]);
+    let permission = Denied::new("delete", "admissionregistration.k8s.io", "mutatingadmissionpolicybindings", "");
+    stage.sandbox.deny(vec![permission]);
     let refused = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=200m", policy())).await;
     assert!(matches!(refused, Err(kapr::engine::Failed::Engine(_))), "{refused:?}");
     let result = stage.actor("ann").act(Wish::Abort).await.unwrap();

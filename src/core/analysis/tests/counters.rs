@@ -7,7 +7,7 @@ use super::*;
 const NAME: &str = "web-0";
 
 #[test]
-fn row_5_and_the_plain_case() {
+fn a_ratio_requires_enough_active_periods() {
     let measured = state_of(&answer([counted(NAME, 300.0, 1000.0)]), |_| {});
     let State::Measured(measured) = measured else { panic!("{measured:?}") };
     assert_eq!((measured.value, measured.part, measured.whole), (Decimal::percent(30), 300, 1000));
@@ -19,7 +19,7 @@ fn row_5_and_the_plain_case() {
 }
 
 #[test]
-fn row_1_2_and_59_without_a_limit_the_question_makes_no_sense() {
+fn throttling_applies_only_with_a_cpu_limit() {
     let none = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::None;
     assert_eq!(state_of(&Answer::default(), none), State::NotApplicable);
     // A pod-level limit also throttles, and has series.
@@ -28,7 +28,7 @@ fn row_1_2_and_59_without_a_limit_the_question_makes_no_sense() {
 }
 
 #[test]
-fn row_6_7_8_and_9_what_is_not_there() {
+fn missing_series_are_reported() {
     assert_eq!(state_of(&Answer::default(), |_| {}), State::NoSeries);
     assert_eq!(state_of(&answer([counted("web-1", 0.0, 1000.0)]), |_| {}), State::NoSeries);
     assert_eq!(state_of(&answer([vec![rising(PERIODS, NAME, 1000.0)]]), |_| {}), State::NoNumerator);
@@ -36,7 +36,7 @@ fn row_6_7_8_and_9_what_is_not_there() {
 }
 
 #[test]
-fn row_20_and_21_a_pod_that_is_gone_is_gone_whatever_lingers() {
+fn series_of_deleted_pods_are_ignored() {
     let lingering = answer([counted(NAME, 900.0, 1000.0)]);
     assert_eq!(state_of(&lingering, |pod| pod.gone = true), State::Gone);
     // The cgroup path shows that this is another pod of the same name.
@@ -49,7 +49,7 @@ fn row_20_and_21_a_pod_that_is_gone_is_gone_whatever_lingers() {
 }
 
 #[test]
-fn row_17_and_restarts_of_every_kind() {
+fn restarts_are_detected_from_status_and_counters() {
     let clean = || answer([counted(NAME, 0.0, 1000.0)]);
     // From pod status: the container started during or shortly before the window.
     let started =
@@ -70,7 +70,7 @@ fn row_17_and_restarts_of_every_kind() {
 }
 
 #[test]
-fn row_24_and_25_copies_are_counted_once_and_by_the_same_scraper() {
+fn duplicate_series_count_once_and_pair_by_scraper() {
     let mut copies = answer([counted(NAME, 300.0, 1000.0), counted(NAME, 299.0, 998.0)]);
     for (i, series) in copies.series.iter_mut().enumerate() {
         series.labels.id = "/aa".into();
@@ -81,7 +81,7 @@ fn row_24_and_25_copies_are_counted_once_and_by_the_same_scraper() {
 }
 
 #[test]
-fn row_50_the_same_pod_in_two_clusters_is_ambiguous() {
+fn the_same_pod_in_two_clusters_is_ambiguous() {
     let mut both = answer([counted(NAME, 300.0, 1000.0), counted(NAME, 0.0, 1000.0)]);
     for (i, series) in both.series.iter_mut().enumerate() {
         series.labels.cluster = ["prod-1", "prod-2"][i / 2].into();
@@ -90,8 +90,8 @@ fn row_50_the_same_pod_in_two_clusters_is_ambiguous() {
 }
 
 #[rstest]
-#[case::row_33_an_old_last_point(END - 345, END - 61, State::Stale { seconds: 75 })]
-#[case::row_36_a_gap_at_the_beginning(END - 240, END, State::TooFewSamples { samples: 17 })]
+#[case::old_last_point(END - 345, END - 61, State::Stale { seconds: 75 })]
+#[case::gap_at_the_start(END - 240, END, State::TooFewSamples { samples: 17 })]
 fn gaps(#[case] from: i64, #[case] to: i64, #[case] want: State) {
     let points = || (from..=to).step_by(15).map(|second| (second, float(second - from) * 10.0));
     let gap = answer([vec![scraped(PERIODS, NAME, points()), scraped(THROTTLED, NAME, points())]]);
@@ -99,7 +99,7 @@ fn gaps(#[case] from: i64, #[case] to: i64, #[case] want: State) {
 }
 
 #[test]
-fn times_of_the_kubelet_give_few_points_and_are_enough() {
+fn sparse_kubelet_timestamps_are_enough() {
     // With honor_timestamps: one point per kubelet refresh, 20 s apart, the newest 25 s old.
     let points = |most: f64| move |i: i64| (END - 25 - i * 20, most - float(i) * most / 13.0);
     let series = |metric: &str, most: f64| scraped(metric, NAME, (0..14).rev().map(points(most)));
@@ -109,7 +109,7 @@ fn times_of_the_kubelet_give_few_points_and_are_enough() {
 }
 
 #[test]
-fn row_34_counters_that_stand_still_are_not_idle_when_the_cpu_is_in_use() {
+fn frozen_counters_with_cpu_usage_are_stale() {
     let still = |metric: &str| scraped(metric, NAME, (END - 285..=END).step_by(15).map(|second| (second, 5.0)));
     let usage = |millicores: f64| rising("container_cpu_usage_seconds_total", NAME, (millicores * 0.285).round());
     let idle = answer([vec![still(PERIODS), still(THROTTLED), usage(1.0)]]);
@@ -129,7 +129,7 @@ fn row_34_counters_that_stand_still_are_not_idle_when_the_cpu_is_in_use() {
 }
 
 #[test]
-fn row_56_more_throttled_than_periods_is_one() {
+fn the_ratio_is_capped_at_one() {
     let State::Measured(measured) = state_of(&answer([counted(NAME, 1020.0, 1000.0)]), |_| {}) else {
         panic!("no value")
     };
@@ -137,7 +137,7 @@ fn row_56_more_throttled_than_periods_is_one() {
 }
 
 #[test]
-fn row_27_and_51_only_expected_pods_and_targeted_containers_are_read() {
+fn only_expected_pods_and_targeted_containers_are_read() {
     let mut sidecar = counted(NAME, 900.0, 1000.0);
     for series in &mut sidecar {
         series.labels.container = "proxy".into();

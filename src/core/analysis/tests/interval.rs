@@ -70,7 +70,7 @@ proptest! {
 }
 
 #[test]
-fn row_54_exactly_at_the_threshold_is_not_above_it() {
+fn a_value_equal_to_the_threshold_passes() {
     for rule in [ANY, AVERAGE, percentage(1)] {
         assert_eq!(judged(rule, &absolute(), &canary(&[value(25)])), Verdict::Pass);
         assert_eq!(judged(rule, &absolute(), &canary(&[value(26)])), Verdict::Fail);
@@ -78,19 +78,19 @@ fn row_54_exactly_at_the_threshold_is_not_above_it() {
 }
 
 #[test]
-fn row_55_percentages_are_counted_not_divided() {
+fn percentages_are_not_rounded() {
     let one_of_three = canary(&[value(90), value(0), value(0)]);
     assert_eq!(judged(percentage(33), &absolute(), &one_of_three), Verdict::Fail);
     assert_eq!(judged(percentage(34), &absolute(), &one_of_three), Verdict::Pass);
 }
 
 #[test]
-fn row_53_a_percentage_of_one_pod_is_any_pod() {
+fn a_percentage_of_one_pod_equals_any_pod() {
     assert_eq!(judged(percentage(20), &absolute(), &canary(&[value(90)])), Verdict::Fail);
 }
 
 #[test]
-fn verdicts_of_real_answers() {
+fn verdicts_for_mixed_pod_states() {
     let why = |verdict| match verdict {
         Verdict::Inconclusive { why } => why,
         Verdict::Pass | Verdict::Fail | Verdict::Skipped => panic!("{verdict:?}"),
@@ -116,7 +116,7 @@ fn verdicts_of_real_answers() {
 }
 
 #[test]
-fn row_23_and_idle_and_inapplicable_groups() {
+fn idle_gone_and_inapplicable_pods_do_not_pass() {
     assert_eq!(
         judged(ANY, &absolute(), &canary(&[State::Idle])),
         Verdict::Inconclusive { why: Why::NoLoad { idle: 1, expected: 1 } }
@@ -134,7 +134,7 @@ fn row_23_and_idle_and_inapplicable_groups() {
 }
 
 #[test]
-fn a_known_container_of_an_unknown_pod_can_be_enough() {
+fn one_measured_container_can_fail_an_unknown_pod() {
     let mut samples = canary(&[State::NoSeries]);
     samples[0].at_least = Some(Decimal::percent(40));
     assert_eq!(judged(ANY, &absolute(), &samples), Verdict::Fail);
@@ -146,7 +146,7 @@ fn a_known_container_of_an_unknown_pod_can_be_enough() {
 }
 
 #[test]
-fn row_41_nothing_passes_on_a_partial_answer_and_a_fail_stands() {
+fn a_partial_result_can_fail_but_not_pass() {
     let partial = |samples: &[PodSample]| verdict(ANY, &absolute(), Evidence { now: samples, past: &[] }, true);
     assert_eq!(partial(&canary(&[value(0)])), Verdict::Inconclusive { why: Why::PartialAnswer });
     assert_eq!(partial(&canary(&[value(90)])), Verdict::Fail);

@@ -81,7 +81,7 @@ fn stage() -> Stage {
 }
 
 #[test]
-fn the_gate_first_then_one_look_that_passes() {
+fn one_pass_after_the_gate_passes_the_step() {
     let mut stage = stage();
     let (until, why) = stage.waits_until(10);
     assert_eq!((until, why), (OPENS, Waiting::Gate { pod: Some("web-0".into()) }));
@@ -90,7 +90,7 @@ fn the_gate_first_then_one_look_that_passes() {
 }
 
 #[test]
-fn a_fail_is_seen_again_a_whole_window_later() {
+fn a_failure_is_confirmed_one_window_later() {
     let mut stage = stage();
     stage.round(OPENS, &judged(Verdict::Fail));
     let (until, why) = stage.waits_until(OPENS + 10);
@@ -101,7 +101,7 @@ fn a_fail_is_seen_again_a_whole_window_later() {
 }
 
 #[test]
-fn a_fail_that_does_not_come_again_was_noise() {
+fn an_unconfirmed_failure_passes() {
     let mut stage = stage();
     stage.round(OPENS, &judged(Verdict::Fail));
     stage.round(OPENS + W, &judged(Verdict::Pass));
@@ -109,14 +109,14 @@ fn a_fail_that_does_not_come_again_was_noise() {
 }
 
 #[test]
-fn looks_1_fails_at_the_first_look() {
+fn one_failure_is_enough_when_configured() {
     let mut stage = Stage::new(AnalysisPolicy { looks: 1, ..policy(&["cpu-throttling"]) });
     stage.round(OPENS, &judged(Verdict::Fail));
     assert_eq!(stage.decides(OPENS), Decision::Fail { evaluator: "cpu-throttling".into() });
 }
 
 #[test]
-fn row_35_errors_are_retried_with_longer_waits_and_then_held() {
+fn errors_are_retried_with_backoff_then_inconclusive() {
     let mut stage = stage();
     let mut second = OPENS;
     for wait in [5, 10, 20] {
@@ -136,7 +136,7 @@ fn row_35_errors_are_retried_with_longer_waits_and_then_held() {
 }
 
 #[test]
-fn row_37_what_would_fail_again_is_held_at_once_and_asked_again_after_a_resume() {
+fn a_permanent_error_is_inconclusive_at_once_and_retried_on_resume() {
     let mut stage = stage();
     stage.round(OPENS, &Outcome::Error { message: "parse error".into(), lasting: true });
     let Decision::Inconclusive { why, .. } = stage.decides(OPENS) else { panic!("not held") };
@@ -146,7 +146,7 @@ fn row_37_what_would_fail_again_is_held_at_once_and_asked_again_after_a_resume()
 }
 
 #[test]
-fn an_answer_between_errors_starts_the_count_again() {
+fn a_successful_query_resets_the_error_count() {
     let mut stage = stage();
     stage.round(OPENS, &error());
     stage.round(OPENS + 15, &error());
@@ -158,7 +158,7 @@ fn an_answer_between_errors_starts_the_count_again() {
 #[case(OnInconclusive::Hold)]
 #[case(OnInconclusive::Rollback)]
 #[case(OnInconclusive::Continue)]
-fn what_cannot_be_told_is_asked_again_until_the_timeout(#[case] action: OnInconclusive) {
+fn inconclusive_results_are_retried_until_the_timeout(#[case] action: OnInconclusive) {
     let mut stage = Stage::new(AnalysisPolicy { on_inconclusive: action, ..policy(&["cpu-throttling"]) });
     let mut second = OPENS;
     while let Next::Ask(_) = stage.next(second) {
@@ -181,7 +181,7 @@ fn a_gate_that_never_opens_is_inconclusive_in_the_end() {
 }
 
 #[test]
-fn a_second_look_has_its_own_time() {
+fn the_timeout_restarts_for_a_confirming_measurement() {
     let mut stage =
         Stage::new(AnalysisPolicy { analysis_timeout: Duration::from_mins(1), ..policy(&["cpu-throttling"]) });
     stage.round(OPENS, &judged(Verdict::Fail));
@@ -207,14 +207,14 @@ fn evaluators_are_settled_one_by_one() {
 }
 
 #[test]
-fn a_restart_fails_at_the_first_look_whatever_the_policy_says() {
+fn a_restart_fails_without_confirmation() {
     let mut stage = Stage::new(policy(&["restarts"]));
     stage.round(OPENS, &judged(Verdict::Fail));
     assert_eq!(stage.decides(OPENS), Decision::Fail { evaluator: "restarts".into() });
 }
 
 #[test]
-fn resume_keeps_what_was_seen_and_gives_new_time() {
+fn resume_keeps_failures_and_resets_the_timeout() {
     let mut stage = stage();
     stage.round(OPENS, &judged(Verdict::Fail));
     stage.state.resumed(at(OPENS + 5000));
@@ -225,7 +225,7 @@ fn resume_keeps_what_was_seen_and_gives_new_time() {
 }
 
 #[test]
-fn a_held_run_that_is_resumed_asks_again() {
+fn a_resumed_run_queries_again() {
     let mut stage = stage();
     let mut second = OPENS;
     while let Next::Ask(_) = stage.next(second) {
@@ -239,7 +239,7 @@ fn a_held_run_that_is_resumed_asks_again() {
 }
 
 #[test]
-fn the_state_reads_back_and_folds_to_itself() {
+fn the_state_round_trips_and_replays() {
     let mut stage = stage();
     stage.round(OPENS, &judged(Verdict::Fail));
     stage.round(OPENS + W, &unsure());
@@ -253,7 +253,7 @@ fn the_state_reads_back_and_folds_to_itself() {
 }
 
 #[test]
-fn the_past_is_asked_only_where_it_is_compared() {
+fn the_baseline_is_queried_only_for_relative_rules() {
     let stage = Stage::new(policy(&["cpu-throttling", "memory-headroom", "restarts"]));
     let workload = workload();
     let source = &stage.policy.prometheus;
@@ -273,7 +273,7 @@ fn the_past_is_asked_only_where_it_is_compared() {
 }
 
 #[test]
-fn a_value_that_nothing_can_be_held_against_is_not_asked_about_until_it_falls() {
+fn no_control_group_waits_a_full_window_before_retrying() {
     let mut stage = stage();
     stage.round(OPENS, &judged(Verdict::Inconclusive { why: Why::NoControl { pods: 1 } }));
     let (until, why) = stage.waits_until(OPENS + 20);

@@ -18,7 +18,7 @@ fn the_interval_is_measured() {
 }
 
 #[test]
-fn row_8_and_9_a_server_that_knows_nothing_of_these_pods_is_refused() {
+fn a_server_without_series_for_the_pods_is_refused() {
     let error = checked(&answer([counted("api-0", 0.0, 100.0)]), 0).unwrap_err();
     assert!(
         error.starts_with("Prometheus has no container_cpu_cfs_periods_total series for any of the 2 pods"),
@@ -31,7 +31,7 @@ fn row_8_and_9_a_server_that_knows_nothing_of_these_pods_is_refused() {
 }
 
 #[test]
-fn of_pods_without_a_limit_no_counter_is_expected() {
+fn pods_without_a_limit_need_no_counters() {
     let bare = |name: &str| {
         let mut pod = pod(name, Group::Canary);
         pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::None;
@@ -50,12 +50,12 @@ fn of_pods_without_a_limit_no_counter_is_expected() {
 }
 
 #[test]
-fn row_43_clocks_that_are_far_apart_are_refused() {
+fn large_clock_skew_is_refused() {
     assert!(checked(&Answer::default(), 31).unwrap_err().contains("31s apart"));
 }
 
 #[rstest]
-#[case::row_11_four_scrapes(
+#[case::collection_lag(
     60,
     20,
     30,

@@ -34,7 +34,7 @@ fn above_the_threshold_and_above_the_control_group() {
 }
 
 #[test]
-fn row_48_a_workload_that_was_throttled_before_and_stays_the_same_passes() {
+fn an_already_throttled_workload_that_stays_the_same_passes() {
     let same: [&[State]; 2] = [&[value(41)], &[value(40), value(42)]];
     assert_eq!(judge(ANY, same, Some(same)), Verdict::Pass);
     // This pod was always busier than the others.
@@ -45,7 +45,7 @@ fn row_48_a_workload_that_was_throttled_before_and_stays_the_same_passes() {
 }
 
 #[test]
-fn the_own_past_is_moved_by_what_moved_everybody() {
+fn the_baseline_is_corrected_for_control_drift() {
     // The control group rose by 0.20, the canary by 0.45.
     let past: [&[State]; 2] = [&[value(10)], &[value(0), value(0)]];
     assert_eq!(judge(ANY, [&[value(55)], &[value(20), value(20)]], Some(past)), Verdict::Fail);
@@ -53,13 +53,13 @@ fn the_own_past_is_moved_by_what_moved_everybody() {
 }
 
 #[test]
-fn row_47_a_load_spike_that_hits_everybody_is_not_held_against_the_change() {
+fn a_load_spike_in_both_groups_is_inconclusive() {
     let past: [&[State]; 2] = [&[value(5)], &[value(5), value(5)]];
     assert_eq!(why(judge(ANY, [&[value(50)], &[value(50), value(52)]], Some(past))), Why::EverybodyMoved);
 }
 
 #[test]
-fn without_a_control_group_nothing_fails_and_a_rise_is_held() {
+fn without_a_control_group_a_rise_is_inconclusive() {
     let past: [&[State]; 2] = [&[value(5)], &[]];
     assert_eq!(why(judge(ANY, [&[value(50)], &[]], Some(past))), Why::NoControl { pods: 1 });
     assert_eq!(why(judge(AVERAGE, [&[value(50)], &[]], Some(past))), Why::NoControl { pods: 1 });
@@ -71,7 +71,7 @@ fn without_a_control_group_nothing_fails_and_a_rise_is_held() {
 }
 
 #[test]
-fn a_control_group_of_which_most_is_unknown_is_none() {
+fn a_mostly_unknown_control_group_is_not_used() {
     let unknown = [value(0), State::NoSeries, State::NoSeries];
     assert_eq!(why(judge(ANY, [&[value(90)], &unknown], None)), Why::NoControl { pods: 1 });
     let half = [value(0), State::Idle, State::NoSeries, State::Restarted];
@@ -88,7 +88,7 @@ fn control_none_is_the_threshold_alone() {
 
 /// A busy loop cut from 60m to 30m: the ratio moved by -0.10, +0.18 and -0.07, while usage halved each time.
 #[test]
-fn a_saturated_pod_is_judged_by_what_it_uses() {
+fn a_saturated_pod_is_judged_by_cpu_usage() {
     let past: [&[State]; 2] = [&[used(87, 60, 60)], &[used(97, 60, 60), used(95, 58, 60)]];
     let control = [used(90, 58, 60), used(92, 60, 60)];
     assert_eq!(judge(ANY, [&[used(77, 30, 30)], &control], Some(past)), Verdict::Fail);
@@ -105,7 +105,7 @@ fn a_saturated_pod_is_judged_by_what_it_uses() {
 }
 
 #[test]
-fn row_49_a_pass_on_a_starved_node_means_nothing() {
+fn node_contention_is_inconclusive() {
     let past: [&[State]; 2] = [&[used(10, 100, 200)], &[used(10, 100, 200)]];
     assert_eq!(why(judge(ANY, [&[used(0, 60, 100)], &[used(0, 55, 200)]], Some(past))), Why::NodeContended);
     // Only the canary uses less, which the resize explains, and it is not throttled.
@@ -114,13 +114,13 @@ fn row_49_a_pass_on_a_starved_node_means_nothing() {
 }
 
 #[test]
-fn row_3_a_limit_that_was_added_has_no_past_and_is_held_against_the_others() {
+fn a_new_limit_without_a_baseline_is_compared_with_the_control_group() {
     let past: [&[State]; 2] = [&[State::NoSeries], &[value(0)]];
     assert_eq!(judge(ANY, [&[value(40)], &[value(0)]], Some(past)), Verdict::Fail);
 }
 
 #[test]
-fn lines_are_the_highest_of_three() {
+fn the_cutoff_is_the_highest_of_threshold_control_and_baseline() {
     let past = [canary(&[value(30)]), control(&[value(10), value(10)])].concat();
     let now = [canary(&[value(30)]), control(&[value(20), value(20)])].concat();
     let rules = rules();
