@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use crate::place::Place;
+use crate::environment::Environment;
 
 /// The time from which the log is read. The API server rotates it every 100 MB.
 pub struct Mark {
@@ -20,7 +20,7 @@ pub struct Mark {
 /// A request in the audit log.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Asked {
+pub struct AuditEvent {
     stage: String,
     pub verb: String,
     #[serde(rename = "requestURI")]
@@ -28,7 +28,7 @@ pub struct Asked {
     user_agent: String,
     #[serde(default)]
     pub object_ref: Object,
-    pub response_status: Answer,
+    pub response_status: ResponseStatus,
     request_received_timestamp: Timestamp,
     stage_timestamp: Timestamp,
 }
@@ -42,19 +42,19 @@ pub struct Object {
 }
 
 #[derive(Deserialize)]
-pub struct Answer {
+pub struct ResponseStatus {
     pub code: u16,
 }
 
 impl Mark {
-    pub fn now(place: &Place) -> Result<Self> {
-        let folder = place.cluster.join("log");
+    pub fn now(env: &Environment) -> Result<Self> {
+        let folder = env.cluster.join("log");
         ensure!(folder.join("audit.jsonl").exists(), "no audit log in {}: cluster up --audit", folder.display());
         Ok(Self { folder, at: Timestamp::now() })
     }
 
     /// The requests completed since the mark.
-    pub fn since(&self) -> Result<Vec<Asked>> {
+    pub fn since(&self) -> Result<Vec<AuditEvent>> {
         let mut found = Vec::new();
         for entry in std::fs::read_dir(&self.folder)? {
             let entry = entry?;
@@ -63,9 +63,9 @@ impl Mark {
                 continue;
             }
             for line in BufReader::new(File::open(entry.path())?).lines() {
-                let Ok(asked) = serde_json::from_str::<Asked>(&line?) else { continue };
-                if asked.stage == "ResponseComplete" && asked.request_received_timestamp >= self.at {
-                    found.push(asked);
+                let Ok(event) = serde_json::from_str::<AuditEvent>(&line?) else { continue };
+                if event.stage == "ResponseComplete" && event.request_received_timestamp >= self.at {
+                    found.push(event);
                 }
             }
         }
@@ -73,13 +73,13 @@ impl Mark {
     }
 }
 
-impl Asked {
+impl AuditEvent {
     pub fn is_of_kapr(&self) -> bool {
         self.user_agent.starts_with("kubectl-kapr")
     }
 
     /// Whether this is a node's pod status update.
-    pub fn is_report(&self) -> bool {
+    pub fn is_status_update(&self) -> bool {
         self.object_ref.resource == "pods" && self.object_ref.subresource == "status"
     }
 
@@ -93,9 +93,9 @@ impl Asked {
 }
 
 /// The time from the first of these requests to the last response, at the server.
-pub fn span<'a>(asked: impl Iterator<Item = &'a Asked> + Clone) -> Duration {
-    let first = asked.clone().map(|one| one.request_received_timestamp).min();
-    let last = asked.map(|one| one.stage_timestamp).max();
+pub fn span<'a>(events: impl Iterator<Item = &'a AuditEvent> + Clone) -> Duration {
+    let first = events.clone().map(|one| one.request_received_timestamp).min();
+    let last = events.map(|one| one.stage_timestamp).max();
     match (first, last) {
         (Some(first), Some(last)) => last.duration_since(first).unsigned_abs(),
         _ => Duration::ZERO,

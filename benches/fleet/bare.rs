@@ -16,7 +16,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
 
-use crate::place::Pod;
+use crate::environment::Pod;
 
 const USER_AGENT: &str = "kapr-bench-bare";
 

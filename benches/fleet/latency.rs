@@ -12,20 +12,20 @@ use http::Method;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 
-use crate::place::Shop;
-use crate::say;
+use crate::environment::Workloads;
+use crate::print_line;
 
 type Moments = Arc<Mutex<BTreeMap<String, Instant>>>;
 
-pub async fn measure(shop: &Shop<'_>) -> Result<()> {
-    let (Shop { place, namespace, .. }, count, cpu) = (shop, shop.pods.len(), shop.more_cpu());
+pub async fn measure(shop: &Workloads<'_>) -> Result<()> {
+    let (Workloads { env, namespace, .. }, count, cpu) = (shop, shop.pods.len(), shop.more_cpu());
     let (seen, also, told) = (Moments::default(), Moments::default(), Moments::default());
-    let version = place.bare.get(&format!("/api/v1/namespaces/{namespace}/pods?limit=1")).await?;
+    let version = env.bare.get(&format!("/api/v1/namespaces/{namespace}/pods?limit=1")).await?;
     let version = version["metadata"]["resourceVersion"].as_str().context("a version")?.to_owned();
     let path = format!("/api/v1/namespaces/{namespace}/pods?watch=true&resourceVersion={version}");
     let mut watching = Vec::new();
     for into in [&seen, &also] {
-        let watch = place.bare.send(Method::GET, &path, "application/json", Vec::new()).await?;
+        let watch = env.bare.send(Method::GET, &path, "application/json", Vec::new()).await?;
         watching.push(tokio::spawn(follow(watch.into_body(), cpu.clone(), Arc::clone(into))));
     }
     let mut child = shop
@@ -50,11 +50,11 @@ pub async fn measure(shop: &Shop<'_>) -> Result<()> {
     ensure!(ended.success(), "the rollout ended with {ended}");
     reading.join().ok().context("the reader")?;
     watching.iter().for_each(tokio::task::JoinHandle::abort);
-    say(&format!(
+    print_line(&format!(
         "Applied reported after the event on a bare watch: {} (target p99 <= 50ms)",
         apart(&seen, &told, count)?
     ))?;
-    say(&format!("a second bare watch after the first: {}", apart(&seen, &also, count)?))
+    print_line(&format!("a second bare watch after the first: {}", apart(&seen, &also, count)?))
 }
 
 /// Percentiles of the delay from `first` to `second`.

@@ -5,33 +5,33 @@
 
 mod audit;
 mod bare;
+mod environment;
 mod latency;
 mod memory;
-mod place;
 mod requests;
-mod start;
+mod startup;
 mod wave;
 
 use std::io::{self, Write as _};
 
 use anyhow::{Context as _, Result};
 
-use self::place::Place;
+use self::environment::Environment;
 
 /// Prints one result line.
-pub fn say(line: &str) -> Result<()> {
+pub fn print_line(line: &str) -> Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "{line}")?;
     Ok(out.flush()?)
 }
 
 /// `wave:1000`, or `memory:300x100` for 300 workloads with 100 pods each.
-async fn measure(place: &Place, word: &str, rounds: usize) -> Result<()> {
+async fn measure(env: &Environment, word: &str, rounds: usize) -> Result<()> {
     let (part, size) = word.split_once(':').unwrap_or((word, "1000"));
     let (workloads, each) = size.split_once('x').unwrap_or(("1", size));
-    let shop = place.shop(workloads.parse()?, each.parse()?, part == "heavy");
+    let shop = env.shop(workloads.parse()?, each.parse()?, part == "heavy");
     match part {
-        "start" => start::measure(place),
+        "start" => startup::measure(env),
         "wave" => wave::measure(&shop.await?, rounds).await,
         "latency" => latency::measure(&shop.await?).await,
         "memory" | "heavy" => memory::measure(&shop.await?).await,
@@ -44,12 +44,12 @@ async fn measure(place: &Place, word: &str, rounds: usize) -> Result<()> {
 
 fn main() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let (place, mut rounds) = (Place::from_environment()?, 5);
+    let (env, mut rounds) = (Environment::from_env()?, 5);
     for word in std::env::args().skip(1) {
         match word.strip_prefix("--rounds=") {
             Some(number) => rounds = number.parse().context("--rounds takes a number")?,
             None => {
-                runtime.block_on(measure(&place, &word, rounds)).with_context(|| format!("cannot measure {word}"))?;
+                runtime.block_on(measure(&env, &word, rounds)).with_context(|| format!("cannot measure {word}"))?;
             }
         }
     }

@@ -7,22 +7,22 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::audit::Mark;
-use crate::place::{Shop, median, run};
+use crate::environment::{Workloads, median, run};
+use crate::print_line;
 use crate::requests;
-use crate::say;
 
 /// Alternating runs of `plan` and kubectl; the median is reported.
 const ROUNDS: usize = 5;
 
 /// The resource usage of a process.
-pub struct Used {
+pub struct ProcessUsage {
     /// Peak resident memory in MB.
     pub peak: f64,
     pub wall: Duration,
     pub processor: Duration,
 }
 
-pub async fn measure(shop: &Shop<'_>) -> Result<()> {
+pub async fn measure(shop: &Workloads<'_>) -> Result<()> {
     let (cpu, mut gets, mut plans) = (shop.more_cpu(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         gets.push(run(Command::new("kubectl").args(["get", "pods", "-n", &shop.namespace]))?);
@@ -30,32 +30,40 @@ pub async fn measure(shop: &Shop<'_>) -> Result<()> {
     }
     let (get, plan) = (median(gets), median(plans.iter().map(|plan| plan.wall)));
     let peak = plans.iter().map(|plan| plan.peak).fold(0.0, f64::max);
-    say(&format!(
+    print_line(&format!(
         "{} pods in {} workloads (targets at 10,000 pods: 60 MB, plan 0.25)",
         shop.pods.len(),
         shop.workloads
     ))?;
-    say(&format!("  plan {plan:.2?}, {peak:.0} MB; kubectl get pods {get:.2?}: {:.2}", plan.div_duration_f64(get)))?;
-    let mark = Mark::now(shop.place)?;
+    print_line(&format!(
+        "  plan {plan:.2?}, {peak:.0} MB; kubectl get pods {get:.2?}: {:.2}",
+        plan.div_duration_f64(get)
+    ))?;
+    let mark = Mark::now(shop.env)?;
     let rollout = used(&mut shop.change("rollout", &cpu)?)?;
     shop.settle().await?;
-    let asked = mark.since()?;
-    for (name, Used { peak, wall, processor }) in [("rollout", rollout), ("status", used(&mut shop.kapr("status"))?)] {
-        say(&format!("  {name} {wall:.2?}, {peak:.0} MB, {processor:.1?} of processor time"))?;
+    let events = mark.since()?;
+    for (name, ProcessUsage { peak, wall, processor }) in
+        [("rollout", rollout), ("status", used(&mut shop.kapr("status"))?)]
+    {
+        print_line(&format!("  {name} {wall:.2?}, {peak:.0} MB, {processor:.1?} of processor time"))?;
     }
     for form in ["-o=wide", "-o=json", "-o=yaml"].into_iter().filter(|_| shop.workloads == 1) {
         let plan = used(shop.change("plan", &shop.more_cpu())?.arg(form))?.peak;
-        say(&format!("  {form}: plan {plan:.0} MB, status {:.0} MB", used(shop.kapr("status").arg(form))?.peak))?;
+        print_line(&format!(
+            "  {form}: plan {plan:.0} MB, status {:.0} MB",
+            used(shop.kapr("status").arg(form))?.peak
+        ))?;
     }
     if shop.workloads == 1 {
-        let Used { peak, wall, .. } = used(shop.kapr("rollback").arg("--yes"))?;
-        say(&format!("  rollback {wall:.2?}, {peak:.0} MB"))?;
+        let ProcessUsage { peak, wall, .. } = used(shop.kapr("rollback").arg("--yes"))?;
+        print_line(&format!("  rollback {wall:.2?}, {peak:.0} MB"))?;
     }
-    requests::tell(shop, &asked)
+    requests::tell(shop, &events)
 }
 
 /// Runs the command to completion and measures it.
-pub fn used(command: &mut Command) -> Result<Used> {
+pub fn used(command: &mut Command) -> Result<ProcessUsage> {
     let begun = Instant::now();
     let mut errors = tempfile::tempfile()?;
     let mut child = command.stdout(Stdio::null()).stderr(errors.try_clone()?).spawn()?;
@@ -75,7 +83,7 @@ pub fn used(command: &mut Command) -> Result<Used> {
         errors.read_to_string(&mut said)?;
         bail!("{command:?}: {said}");
     }
-    Ok(Used { peak, wall, processor })
+    Ok(ProcessUsage { peak, wall, processor })
 }
 
 fn high_water(child: &Child) -> Option<f64> {
@@ -85,7 +93,7 @@ fn high_water(child: &Child) -> Option<f64> {
 }
 
 /// Measures the live view during a pause with every pod at target.
-pub async fn view(shop: &Shop<'_>) -> Result<()> {
+pub async fn view(shop: &Workloads<'_>) -> Result<()> {
     const QUIET: Duration = Duration::from_secs(30);
     let large = shop.pods.len();
     let mut rollout = shop.change("rollout", &shop.more_cpu())?;
@@ -107,7 +115,9 @@ pub async fn view(shop: &Shop<'_>) -> Result<()> {
     tokio::time::sleep(QUIET).await;
     let share = processor_time(&child)?.saturating_sub(before).div_duration_f64(QUIET) * 100.0;
     let peak = high_water(&child).unwrap_or_default();
-    say(&format!("live view of {large} pods in a pause: {share:.2} % of a core (target < 2), peak {peak:.1} MB"))?;
+    print_line(&format!(
+        "live view of {large} pods in a pause: {share:.2} % of a core (target < 2), peak {peak:.1} MB"
+    ))?;
     run(Command::new("kill").args(["-INT", &child.id().to_string()]))?;
     child.wait()?;
     run(shop.kapr("abort").arg("--yes")).map(drop)

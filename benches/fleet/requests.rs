@@ -6,24 +6,24 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::audit::{Asked, Mark};
-use crate::place::{Shop, per, run};
-use crate::say;
+use crate::audit::{AuditEvent, Mark};
+use crate::environment::{Workloads, per, run};
+use crate::print_line;
 
 /// Prints kapr's requests: patches, per-workload requests and shared ones.
-pub fn tell(shop: &Shop<'_>, asked: &[Asked]) -> Result<()> {
+pub fn tell(shop: &Workloads<'_>, events: &[AuditEvent]) -> Result<()> {
     let (patches, others): (Vec<_>, Vec<_>) =
-        asked.iter().filter(|one| one.is_of_kapr()).partition(|one| one.is_resize());
+        events.iter().filter(|one| one.is_of_kapr()).partition(|one| one.is_resize());
     let (own, shared): (Vec<_>, Vec<_>) =
         others.into_iter().partition(|one| one.object_ref.name.contains("web-") || one.uri.contains("%3Dweb-"));
-    say(&format!("  patches for each pod: {:.3}", per(patches.len(), shop.pods.len())?))?;
-    say(&format!("  for each workload: {:.1} ({})", per(own.len(), shop.workloads)?, by_kind(&own)))?;
-    say(&format!("  for all together: {} ({})", shared.len(), by_kind(&shared)))
+    print_line(&format!("  patches for each pod: {:.3}", per(patches.len(), shop.pods.len())?))?;
+    print_line(&format!("  for each workload: {:.1} ({})", per(own.len(), shop.workloads)?, by_kind(&own)))?;
+    print_line(&format!("  for all together: {} ({})", shared.len(), by_kind(&shared)))
 }
 
-fn by_kind(asked: &[&Asked]) -> String {
+fn by_kind(events: &[&AuditEvent]) -> String {
     let mut counts = BTreeMap::<_, usize>::new();
-    for one in asked {
+    for one in events {
         let what = if one.object_ref.resource.is_empty() { &one.uri } else { &one.object_ref.resource };
         *counts.entry((what, &one.verb)).or_default() += 1;
     }
@@ -31,16 +31,16 @@ fn by_kind(asked: &[&Asked]) -> String {
 }
 
 /// All workloads at once, with a pause of a minute.
-pub async fn pause(shop: &Shop<'_>) -> Result<()> {
-    let mark = Mark::now(shop.place)?;
+pub async fn pause(shop: &Workloads<'_>) -> Result<()> {
+    let mark = Mark::now(shop.env)?;
     run(shop.change("rollout", &shop.more_cpu())?.args(["--pause", "1m", "--parallel", &shop.workloads.to_string()]))?;
     shop.settle().await?;
-    say(&format!("{} workloads that pause for a minute", shop.workloads))?;
+    print_line(&format!("{} workloads that pause for a minute", shop.workloads))?;
     tell(shop, &mark.since()?)
 }
 
 /// Runs as a user whom API Priority and Fairness limits to a few concurrent requests and no queue.
-pub async fn limited(shop: &Shop<'_>) -> Result<()> {
+pub async fn limited(shop: &Workloads<'_>) -> Result<()> {
     const NAME: &str = "kapr-bench";
     const FLOWS: &str = "flowcontrol.apiserver.k8s.io/v1";
     let level = json!({"spec": {"type": "Limited", "limited": {
@@ -61,15 +61,15 @@ pub async fn limited(shop: &Shop<'_>) -> Result<()> {
     ] {
         (object["apiVersion"], object["kind"], object["metadata"]) =
             (version.into(), kind.into(), json!({"name": NAME}));
-        shop.place.bare.apply(&format!("/apis/{version}/{}s/{NAME}", kind.to_lowercase()), &object).await?;
+        shop.env.bare.apply(&format!("/apis/{version}/{}s/{NAME}", kind.to_lowercase()), &object).await?;
     }
     run(Command::new("kubectl").args(["wait", "flowschema", NAME, "--for=condition=Dangling=False"]))?;
-    let mark = Mark::now(shop.place)?;
+    let mark = Mark::now(shop.env)?;
     let took = run(shop.change("rollout", &shop.more_cpu())?.args(["--as", NAME]))?;
     shop.settle().await?;
     let refused = mark.since()?.iter().filter(|one| one.is_of_kapr() && one.response_status.code == 429).count();
     ensure!(refused > 0, "the server throttled no request");
-    say(&format!(
+    print_line(&format!(
         "{} pods under priority and fairness: {took:.1?}, {refused} requests answered with 429",
         shop.pods.len()
     ))

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::audit::{Asked, Mark, span};
+use crate::audit::{AuditEvent, Mark, span};
 use crate::bare::patch;
+use crate::environment::{Workloads, median, per, run};
 use crate::memory::used;
-use crate::place::{Shop, median, per, run};
-use crate::say;
+use crate::print_line;
 
 /// Pods patched by the kubectl loops; their time is scaled to the whole wave.
 const ONE_BY_ONE: usize = 60;
@@ -22,37 +22,38 @@ struct Wave {
     patched: Duration,
     /// From the first patch to the last pod status update.
     applied: Duration,
-    of_kapr: Vec<Asked>,
+    of_kapr: Vec<AuditEvent>,
 }
 
 impl Wave {
-    async fn since(mark: &Mark, shop: &Shop<'_>) -> Result<Self> {
+    async fn since(mark: &Mark, shop: &Workloads<'_>) -> Result<Self> {
         shop.settle().await?;
-        let mut asked = mark.since()?;
-        let patches = asked.iter().filter(|one| one.is_resize());
+        let mut events = mark.since()?;
+        let patches = events.iter().filter(|one| one.is_resize());
         ensure!(patches.clone().count() == shop.pods.len(), "expected one patch per pod in the audit log");
-        let (patched, applied) = (span(patches), span(asked.iter().filter(|one| one.is_resize() || one.is_report())));
-        asked.retain(Asked::is_of_kapr);
-        Ok(Self { patched, applied, of_kapr: asked })
+        let (patched, applied) =
+            (span(patches), span(events.iter().filter(|one| one.is_resize() || one.is_status_update())));
+        events.retain(AuditEvent::is_of_kapr);
+        Ok(Self { patched, applied, of_kapr: events })
     }
 }
 
 /// Alternates kapr and the bare client for `rounds` rounds. Compares means, because the server collects garbage in only
 /// some rounds and a median would hide that.
-pub async fn measure(shop: &Shop<'_>, rounds: usize) -> Result<()> {
-    let (place, count) = (shop.place, shop.pods.len());
+pub async fn measure(shop: &Workloads<'_>, rounds: usize) -> Result<()> {
+    let (env, count) = (shop.env, shop.pods.len());
     let loops = loops(shop).await?;
     shop.settle().await?;
-    say(&format!("wave of {count} pods"))?;
+    print_line(&format!("wave of {count} pods"))?;
     let (mut bares, mut waves, mut walls) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let mark = Mark::now(place)?;
-        place.bare.wave(&shop.namespace, &shop.pods, &shop.more_cpu()).await?;
+        let mark = Mark::now(env)?;
+        env.bare.wave(&shop.namespace, &shop.pods, &shop.more_cpu()).await?;
         let bare = Wave::since(&mark, shop).await?;
-        let mark = Mark::now(place)?;
+        let mark = Mark::now(env)?;
         let used = used(&mut shop.change("rollout", &shop.more_cpu())?)?;
         let wave = Wave::since(&mark, shop).await?;
-        say(&format!(
+        print_line(&format!(
             "  patched {:.2?} (bare {:.2?}), applied {:.2?} (bare {:.2?}); {:.0} MB, {:.1?} of processor time",
             wave.patched, bare.patched, wave.applied, bare.applied, used.peak, used.processor
         ))?;
@@ -64,7 +65,7 @@ pub async fn measure(shop: &Shop<'_>, rounds: usize) -> Result<()> {
         let mean =
             |all: &[Wave]| u32::try_from(rounds.max(1)).map(|rounds| all.iter().map(of).sum::<Duration>() / rounds);
         let (wave, bare) = (mean(&waves)?, mean(&bares)?);
-        say(&format!(
+        print_line(&format!(
             "  {name} in {wave:.2?}, by the bare client in {bare:.2?}: {:.2} (target <= 1.15)",
             wave.div_duration_f64(bare)
         ))
@@ -74,15 +75,15 @@ pub async fn measure(shop: &Shop<'_>, rounds: usize) -> Result<()> {
     let wall = median(walls);
     for (name, time, target) in [("kubectl loop", loops.0, "<= 0.10"), ("xargs -P 8", loops.1, "< 1")] {
         let ratio = wall.div_duration_f64(time);
-        say(&format!("  whole command ({wall:.1?}) against {name} ({time:.1?}): {ratio:.3} (target {target})"))?;
+        print_line(&format!("  whole command ({wall:.1?}) against {name} ({time:.1?}): {ratio:.3} (target {target})"))?;
     }
-    let asked = &waves.last().context("no round")?.of_kapr;
-    let (each, writes) = (per(asked.len(), count)?, asked.iter().filter(|one| one.writes_record()).count());
-    say(&format!("  requests per resized pod: {each:.3} (target <= 1.05); writes of the record: {writes}"))
+    let events = &waves.last().context("no round")?.of_kapr;
+    let (each, writes) = (per(events.len(), count)?, events.iter().filter(|one| one.writes_record()).count());
+    print_line(&format!("  requests per resized pod: {each:.3} (target <= 1.05); writes of the record: {writes}"))
 }
 
 /// kubectl's time for the same patches, sequentially and eight at a time, scaled to all pods.
-async fn loops(shop: &Shop<'_>) -> Result<(Duration, Duration)> {
+async fn loops(shop: &Workloads<'_>) -> Result<(Duration, Duration)> {
     let pods = &shop.pods;
     let all = u32::try_from(pods.len())?;
     let scale = |took: Duration, of: usize| Ok::<_, anyhow::Error>(took * all / u32::try_from(of)?);
@@ -117,7 +118,7 @@ async fn loops(shop: &Shop<'_>) -> Result<(Duration, Duration)> {
     drop(input);
     ensure!(xargs.wait()?.success(), "xargs");
     let eight = scale(begun.elapsed(), more.len())?;
-    say(&format!(
+    print_line(&format!(
         "kubectl patch for {all} pods: one by one {one_by_one:.1?} (from {}), xargs -P 8 {eight:.1?} (from {})",
         few.len(),
         more.len()

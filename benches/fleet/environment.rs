@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use crate::bare::Bare;
 
 /// Timeout for pods to start or reach their values.
-const PATIENCE: Duration = Duration::from_mins(30);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(30);
 
-pub struct Place {
+pub struct Environment {
     /// The release binary.
     pub program: PathBuf,
     /// The cluster's directory, which holds its audit log.
@@ -22,8 +22,8 @@ pub struct Place {
 }
 
 /// Equally sized Deployments in their own namespace, reused by later parts of the same size.
-pub struct Shop<'a> {
-    pub place: &'a Place,
+pub struct Workloads<'a> {
+    pub env: &'a Environment,
     pub namespace: String,
     pub workloads: usize,
     pub pods: Vec<Pod>,
@@ -38,8 +38,8 @@ pub struct Pod {
     millicores: u32,
 }
 
-impl Place {
-    pub fn from_environment() -> Result<Self> {
+impl Environment {
+    pub fn from_env() -> Result<Self> {
         let path = |name| std::env::var_os(name).with_context(|| format!("{name} is not set: use benches/run"));
         Ok(Self {
             program: path("KAPR_BENCH_BINARY")?.into(),
@@ -49,7 +49,7 @@ impl Place {
     }
 
     /// Creates `workloads` Deployments of `each` pods and waits until they have settled.
-    pub async fn shop(&self, workloads: usize, each: usize, heavy: bool) -> Result<Shop<'_>> {
+    pub async fn shop(&self, workloads: usize, each: usize, heavy: bool) -> Result<Workloads<'_>> {
         let namespace = format!("kapr-bench-{}{each}", if heavy { "heavy-" } else { "" });
         let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         self.bare.apply(&format!("/api/v1/namespaces/{namespace}"), &object).await?;
@@ -61,7 +61,7 @@ impl Place {
         }
         let pods = self.settled(&namespace, workloads * each).await?;
         let millicores = Cell::new(pods.iter().map(|pod| pod.millicores).max().unwrap_or_default());
-        Ok(Shop { place: self, namespace, workloads, pods, millicores })
+        Ok(Workloads { env: self, namespace, workloads, pods, millicores })
     }
 
     /// Waits until there are `count` pods with no resize in flight, and returns them.
@@ -75,7 +75,7 @@ impl Place {
             {
                 return Ok(pods);
             }
-            ensure!(begun.elapsed() < PATIENCE, "the pods of {namespace} do not settle");
+            ensure!(begun.elapsed() < SETTLE_TIMEOUT, "the pods of {namespace} do not settle");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
@@ -94,7 +94,7 @@ impl Place {
     }
 }
 
-impl Shop<'_> {
+impl Workloads<'_> {
     /// A request above every pod's, so that each patch changes something and needs node capacity.
     pub fn more_cpu(&self) -> String {
         self.millicores.update(|most| most + 1);
@@ -103,7 +103,7 @@ impl Shop<'_> {
 
     /// A kapr command for the single workload, or for all of them.
     pub fn kapr(&self, verb: &str) -> Command {
-        let mut command = Command::new(&self.place.program);
+        let mut command = Command::new(&self.env.program);
         command.args([verb, "-n", &self.namespace]).args((self.workloads == 1).then_some("deploy/web-0"));
         command.stdin(Stdio::null());
         command
@@ -122,7 +122,7 @@ impl Shop<'_> {
                 });
                 json!({"apiVersion": "kapr.dev/v1alpha1", "kind": "Recommendation", "spec": spec}).to_string()
             };
-            let file = self.place.cluster.join("kapr-bench.yaml");
+            let file = self.env.cluster.join("kapr-bench.yaml");
             std::fs::write(&file, (0..self.workloads).map(one).collect::<Vec<_>>().join("\n---\n"))?;
             command.arg("-f").arg(file).args(["--parallel", "auto"]);
         }
@@ -135,7 +135,7 @@ impl Shop<'_> {
 
     /// Waits until the nodes have applied every change.
     pub async fn settle(&self) -> Result<()> {
-        self.place.settled(&self.namespace, self.pods.len()).await.map(drop)
+        self.env.settled(&self.namespace, self.pods.len()).await.map(drop)
     }
 }
 
