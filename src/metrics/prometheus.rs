@@ -1,4 +1,4 @@
-//! The Prometheus query API over any transport. Queries are POSTed as forms to avoid URL length limits, and responses
+//! The Prometheus query API over any transport. Queries are sent as POST forms to avoid URL length limits, and responses
 //! are streamed.
 
 use std::io::{self, Read};

@@ -61,7 +61,7 @@ async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, 
     200,
     "application/json",
     r#"{"status":"success","data":{"resultType":"matrix","result":[{"metric""#,
-    "the answer broke off: unexpected end of input"
+    "truncated response: unexpected end of input"
 )]
 #[case::http_on_https(
     400,
