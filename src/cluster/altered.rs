@@ -1,5 +1,5 @@
-//! What the cluster's admission made of a resize that it accepted: a policy or a webhook may change it, and a `LimitRange` may
-//! add to it.
+//! Detection of admission mutations in an accepted resize. A policy or webhook may change the values, and a
+//! `LimitRange` may add a default limit.
 
 use super::WriteMode;
 use crate::core::limit_range::LimitRange;
@@ -7,7 +7,7 @@ use crate::core::pod::PodView;
 use crate::core::resources::{Amounts, Key, Resources};
 use crate::core::rollout::effect::Resize;
 
-/// The first difference between the pod in the answer and what was asked for.
+/// The first difference between the pod in the response and the requested values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Altered {
     container: String,
@@ -17,7 +17,7 @@ pub(super) struct Altered {
 }
 
 pub(super) fn altered(pod: &PodView, resize: &Resize) -> Option<Altered> {
-    // Somebody else may have written what we did not ask for.
+    // If another client also wrote to the pod, only the keys in this patch are compared.
     let is_alone = pod.generation <= resize.generation + 1;
     resize.expected.iter().find_map(|(name, expected)| {
         let has = pod.containers.get(name.as_str())?.desired;
@@ -29,13 +29,13 @@ pub(super) fn altered(pod: &PodView, resize: &Resize) -> Option<Altered> {
 }
 
 impl Altered {
-    /// Whether it is the limit that a `LimitRange` gives to containers without one.
+    /// Whether the difference is the default limit of `range`.
     pub(super) fn is_default_of(&self, range: &LimitRange) -> bool {
         let defaults = Resources { requests: Amounts::default(), limits: range.default };
         self.expected.is_none() && self.has.is_some() && defaults.get(self.key) == self.has
     }
 
-    /// In words; `who`: what may have done it.
+    /// Describes the mutation. `who` names its likely source.
     pub(super) fn told(&self, mode: WriteMode, who: &str) -> String {
         let Self { container, key, has, expected } = self;
         let show = |value: &Option<u64>| value.map_or_else(|| "none".to_owned(), |value| key.exact(value));

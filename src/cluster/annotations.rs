@@ -1,4 +1,4 @@
-//! What annotations of a pod say, as far as the core may know of it. Others are not kept: some hold whole manifests.
+//! The pod annotations that kapr uses. All others are dropped, because some contain whole manifests.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,26 +7,26 @@ use std::fmt;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// A static pod.
+/// Marks the mirror pod of a static pod.
 const MIRROR: &str = "kubernetes.io/config.mirror";
 
-/// Set by a `VerticalPodAutoscaler` with `startupBoost` for each container that has its boost, and taken away with it.
+/// Set per container by a `VerticalPodAutoscaler` while its `startupBoost` is active.
 const OF_AUTOSCALER: &str = "vpaCpuStartupBoost/";
 
-/// Set by kube-startup-cpu-boost, with what its containers had before.
+/// Set by kube-startup-cpu-boost. Contains the CPU values from before the boost.
 const OF_CPU_BOOST: &str = "autoscaling.x-k8s.io/startup-cpu-boost";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Annotations {
     pub is_mirror: bool,
-    /// Containers that have more CPU until they have started.
+    /// Containers with an active startup CPU boost.
     pub boosted: Vec<Box<str>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct CpuBoost {
-    /// Versions that say nothing take the annotation away with the boost.
+    /// Absent in versions that remove the annotation when the boost ends.
     #[serde(default)]
     state: Option<Box<str>>,
     #[serde(default, rename = "initCPURequests")]
@@ -35,7 +35,7 @@ struct CpuBoost {
     limits: BTreeMap<Box<str>, Box<str>>,
 }
 
-/// Nobody takes a boost back that cannot be read.
+/// The boosted containers. An unparsable annotation counts as no boost, because it will never be reverted.
 fn boosted(text: &str) -> Vec<Box<str>> {
     let boost = serde_json::from_str::<CpuBoost>(text).ok();
     let boost = boost.filter(|boost| boost.state.as_deref().is_none_or(|state| state == "Active"));

@@ -1,30 +1,30 @@
-//! What a refusal of the API server means. Its status code alone does not say: a webhook refuses with any code it likes, and
-//! a quota with the 403 of a missing right. Every caller that has to know asks here.
+//! Classification of API errors. The status code is not enough: a webhook can deny with any code, and a quota denies
+//! with the same 403 as RBAC.
 
 use kube::core::Status;
 
-/// What a caller can make of a refusal.
+/// The class of an API error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Meaning {
-    /// The user may not do that, or is not known.
+    /// The user is not authenticated or not authorized.
     NoRight,
-    /// A webhook, a policy or a quota said no: only a person can change that.
+    /// Denied by a webhook, an admission policy or a quota. Not retryable.
     Denied,
-    /// The object breaks a rule of its kind.
+    /// The object failed validation.
     Invalid,
-    /// More than the API server stores in one object.
+    /// The object exceeds the API server's size limit.
     TooLarge,
-    /// The namespace is being deleted, or is gone: nothing new gets in.
+    /// The namespace is terminating or deleted.
     NamespaceEnds,
-    /// A webhook has to be asked and does not answer: nothing was written, and it may pass.
+    /// An admission webhook did not respond. Nothing was written, and a retry may succeed.
     WebhookSilent,
-    /// The object is there already, or has changed since it was read.
+    /// The object already exists or was modified since it was read.
     Conflict,
-    /// There is no such object.
+    /// The object does not exist.
     Gone,
-    /// Nothing was written; later it may be.
+    /// Nothing was written, and a retry may succeed.
     Busy,
-    /// Nobody knows whether it was written.
+    /// The write may or may not have been applied.
     Lost,
 }
 
@@ -53,11 +53,11 @@ impl Meaning {
         }
         match status.code {
             401 => Self::NoRight,
-            // The authorizer names the user and the verb; what admission plugins say never does.
+            // Only the authorizer's message names the user and the verb.
             403 if words.contains("User \"") && words.contains(" cannot ") => Self::NoRight,
             403 => Self::Denied,
             404 => Self::Gone,
-            // Many objects were made at once, and the quota that counts them was written in between.
+            // Concurrent creates conflicted while updating the quota's usage.
             409 if is_about("resourcequotas") => Self::Busy,
             409 => Self::Conflict,
             400 | 405 | 415 | 422 => Self::Invalid,
@@ -79,7 +79,7 @@ mod tests {
         serde_json::from_value(body).unwrap()
     }
 
-    /// A webhook's code is its own; these are all answers of Kubernetes 1.37.
+    /// A webhook chooses its own status code. The messages in these tests are from Kubernetes 1.37.
     #[rstest]
     fn a_webhook_that_says_no_is_heard_whatever_its_code(#[values(400, 401, 403, 409, 422, 429, 500)] code: u16) {
         let words = "admission webhook \"team.example.com\" denied the request: label team is required";

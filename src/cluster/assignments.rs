@@ -1,4 +1,4 @@
-//! What a responder has to see: the Evictions that name it, in one namespace or in all of them.
+//! The watch of the Evictions assigned to a responder, in one namespace or all.
 
 use futures::stream::BoxStream;
 use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
@@ -18,13 +18,13 @@ pub struct Assignment {
     pub eviction: EvictionView,
 }
 
-/// The port.
+/// The responder's interface to the cluster.
 pub trait Assignments {
-    /// Those of a namespace, or of all; beginning with a complete list. Never ends by itself.
+    /// Watches one namespace, or all if `None`. Starts with a complete list and never ends.
     fn watch_assignments(&self, namespace: Option<&str>, responder: &str) -> BoxStream<'static, Change<Assignment>>;
 }
 
-/// The port's adapter.
+/// The kube implementation of [`Assignments`].
 #[derive(Clone)]
 pub struct KubeAssignments {
     watch: Client,
@@ -42,7 +42,7 @@ impl Assignments for KubeAssignments {
             Some(namespace) => Api::namespaced(self.watch.clone(), namespace),
             None => Api::all(self.watch.clone()),
         };
-        // The controller labels an Eviction with everybody who has to do with it.
+        // The controller labels an Eviction with each of its requesters and responders.
         let selector = format!("{responder} in (responder,requester-responder)");
         lifecycle_kube::changes(api, watcher::Config::default().labels(&selector), |eviction: &Eviction| {
             let namespace = eviction.namespace().unwrap_or_default().into();
@@ -51,7 +51,7 @@ impl Assignments for KubeAssignments {
     }
 }
 
-/// The rights of a responder; what its work needs comes on top.
+/// The permissions every responder needs, excluding those of its handler.
 pub fn rights_to_respond() -> Vec<Right> {
     let reads = |right: &Right| ["get", "list", "watch"].contains(&right.verb);
     let needed = |right: &Right| match (right.resource, right.subresource) {

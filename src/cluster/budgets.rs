@@ -1,4 +1,4 @@
-//! `PodDisruptionBudget`s: listed once, then matched with as many pods as there are.
+//! `PodDisruptionBudget`s, listed once and matched against any number of pods.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::lifecycle_kube::list;
 use super::{ClusterError, explain, workloads};
 use crate::core::eviction::event::BudgetView;
 
-/// The budgets of a namespace with what they select.
+/// The PDBs of a namespace, with their selectors.
 pub struct Budgets(Vec<(LabelSelector, BudgetView)>);
 
 impl Budgets {
@@ -21,12 +21,12 @@ impl Budgets {
         list(&api, ListParams::default().limit(500), "PodDisruptionBudgets", view).await.map(Self)
     }
 
-    /// Whether there may be a pod that cannot be evicted now.
+    /// Whether the PDBs might block an eviction right now.
     pub fn may_block(&self) -> bool {
         self.0.len() > 1 || self.0.iter().any(|(_, budget)| budget.allowed <= 0)
     }
 
-    /// Those that cover a pod with these labels.
+    /// The PDBs that select a pod with these labels.
     pub fn covering(&self, labels: &BTreeMap<String, String>) -> Vec<BudgetView> {
         let covers = |selector: &LabelSelector| workloads::selects(selector, labels);
         self.0.iter().filter(|(selector, _)| covers(selector)).map(|(_, budget)| budget.clone()).collect()

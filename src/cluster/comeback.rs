@@ -1,5 +1,5 @@
-//! An API server that has just started refuses everybody but its administrators, until it has read the roles and the service
-//! accounts. Such a refusal takes no right away.
+//! The grace period after an API server restart. Until the server has synced roles and service accounts, it rejects all
+//! but cluster admins. A 401 or 403 in this window is transient, not a revoked permission.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::StatusCode;
 use tokio::time::Instant;
 
-/// So long that may take.
+/// The length of the grace period.
 pub(super) const READS_ROLES: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -22,12 +22,12 @@ enum Server {
 }
 
 impl Comeback {
-    /// The server could not be reached.
+    /// Records that the server was unreachable. The grace period starts with its next response.
     pub(super) fn expect(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Server::Away;
     }
 
-    /// Takes note of an answer, and says whether it is a refusal that came too early to count.
+    /// Records a response and returns whether it is a 401 or 403 within the grace period.
     pub(super) fn is_early(&self, answer: StatusCode) -> bool {
         let mut server = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Server::Away = *server {

@@ -1,7 +1,7 @@
-//! From flags to clients: the only place that makes a [`kube::Client`].
+//! Client construction from connection flags. No other module creates a [`kube::Client`].
 //!
-//! All clients of a [`Connection`] share one pool and one set of credentials (a credential plugin runs once for all of
-//! them); they differ in what [`super::link`] does around a call. May not: read the environment itself, write to a
+//! The clients of a [`Connection`] share one connection pool and one set of credentials, so a credential plugin runs
+//! once. They differ only in their middleware ([`super::link`]). Must not read the environment or write to the
 //! terminal.
 
 use std::fmt;
@@ -19,7 +19,7 @@ use super::target::{self, Target};
 use super::transport;
 use crate::core::recommendation::is_name;
 
-/// What the user asked of the connection; `None` everywhere means what kubectl would do without flags.
+/// kubectl's connection flags. An unset field means kubectl's default.
 #[derive(Clone)]
 pub struct ConnectOptions {
     pub kubeconfig: Option<PathBuf>,
@@ -35,13 +35,13 @@ pub struct ConnectOptions {
     pub insecure_skip_tls_verify: Option<bool>,
     pub tls_server_name: Option<String>,
     pub impersonate: Impersonation,
-    /// The limit of each call that is not a watch; `None` means no limit.
+    /// Timeout of each request other than a watch. `None` disables it.
     pub request_timeout: Option<Duration>,
     pub disable_compression: Option<bool>,
 }
 
 impl ConnectOptions {
-    /// kubectl has no limit and hangs on a dead VPN; 30 s is longer than any answer seen from a loaded API server.
+    /// kubectl has no default and hangs on a dead VPN. 30 s exceeds every response time seen from a loaded API server.
     pub const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 }
 
@@ -68,7 +68,7 @@ impl Default for ConnectOptions {
 }
 
 impl fmt::Debug for ConnectOptions {
-    /// Without the token.
+    /// Omits the token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConnectOptions")
             .field("kubeconfig", &self.kubeconfig)
@@ -84,27 +84,27 @@ impl fmt::Debug for ConnectOptions {
     }
 }
 
-/// `--as` and its companions.
+/// `--as` and related flags.
 #[derive(Clone, Debug, Default)]
 pub struct Impersonation {
     pub user: Option<String>,
     pub groups: Vec<String>,
     pub uid: Option<String>,
-    /// Key and value, in the order given; a key may come several times.
+    /// Key-value pairs in flag order. A key may repeat.
     pub extras: Vec<(String, String)>,
 }
 
-/// Who calls: what the audit log shows, and where the side answers of calls go.
+/// The command's identity in the audit log, and its callbacks.
 #[derive(Clone, Default)]
 pub struct Invocation {
-    /// Value of the header `Kubectl-Command`, such as `kubectl kapr rollout`.
+    /// The `Kubectl-Command` header, such as `kubectl kapr rollout`.
     pub command: String,
-    /// Value of the header `Kubectl-Session`: the run, or a session of its own for commands without a run.
+    /// The `Kubectl-Session` header: the run ID, or a unique ID for commands without a run.
     pub session: String,
     pub hooks: Hooks,
 }
 
-/// Why there is no connection. Each is one sentence that names the object and what would be right.
+/// A failure to set up a connection. Each message names the object at fault and what was expected.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     #[error("kubeconfig {} does not exist", path.display())]
@@ -149,23 +149,23 @@ pub enum ConnectError {
     NotRebuildable,
 }
 
-/// A cluster, as whom, in which namespace, and the clients to it.
+/// The clients for one cluster, user and namespace.
 #[derive(Clone)]
 pub struct Connection {
-    /// For reading: each call has a deadline; 429, 503 and 504 are retried within it.
+    /// For reads: has a deadline, and retries 429 and transient 5xx responses within it.
     pub read: kube::Client,
-    /// For writing: each call has a deadline and is sent once, so that a refusal is an answer.
+    /// For writes: has a deadline and does not retry, so the caller sees every rejection.
     pub write: kube::Client,
     /// For watches and other streams: no deadline, no retry.
     pub watch: kube::Client,
     /// The kubeconfig context, if one was used.
     pub context: Option<String>,
     pub cluster_name: Option<String>,
-    /// The API server, without credentials.
+    /// The API server URL, without credentials.
     pub server_url: String,
     /// `--namespace`, else the context's, else `default`.
     pub namespace: String,
-    /// Who the server will take us for, as far as the kubeconfig says: its user name, with `as NAME` if impersonating.
+    /// The kubeconfig user name, followed by `as NAME` when impersonating.
     pub user: String,
     link: Arc<Link>,
 }
@@ -183,15 +183,15 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Reads the kubeconfig, gets the credentials (this may run a credential plugin, which may ask on the terminal) and
-    /// makes the clients. Sends nothing to the server.
+    /// Loads the kubeconfig, obtains credentials and builds the clients. A credential plugin may prompt on the
+    /// terminal. Sends no request.
     pub async fn open(
         options: ConnectOptions,
         environment: Environment,
         invocation: Invocation,
     ) -> Result<Self, ConnectError> {
         let first = target::resolve(&options, &environment)?;
-        // It becomes part of the path of every request.
+        // The namespace becomes part of every request path.
         let namespace = first.config.default_namespace.clone();
         if !is_name(&namespace, 63) {
             return Err(ConnectError::BadNamespace { name: namespace });
@@ -213,8 +213,7 @@ impl Connection {
         })
     }
 
-    /// A connection over a client that already exists, for tests and the embedded sandbox. It has the same deadlines
-    /// and hooks but cannot be rebuilt.
+    /// Wraps an existing client, for tests and the embedded sandbox. Uses the default deadline and cannot reconnect.
     pub fn from_client(client: kube::Client, namespace: impl Into<String>) -> Self {
         let server = "the embedded cluster".to_owned();
         let timeout = Some(ConnectOptions::DEFAULT_REQUEST_TIMEOUT);
@@ -236,29 +235,29 @@ impl Connection {
         }
     }
 
-    /// Reads the kubeconfig again and replaces the credentials behind all clients of this connection, also behind
-    /// clones that were handed out. It happens by itself on a 401 and at [`Self::valid_until`].
+    /// Reloads the kubeconfig and replaces the credentials of all clients, including clones. This happens automatically
+    /// on a 401 and at [`Self::valid_until`].
     pub async fn reconnect(&self) -> Result<(), ConnectError> {
         self.link.rebuild().await
     }
 
-    /// When the credentials end, if they say so.
+    /// When the credentials expire, if known.
     pub fn valid_until(&self) -> Option<Timestamp> {
         self.link.valid_until()
     }
 
-    /// How far the server's clock is ahead of ours, from the `Date` of the last answer (to about a second); `None`
-    /// before the first answer.
+    /// How far the server's clock is ahead of the local one, to about a second, from the latest `Date` header. `None`
+    /// before the first response.
     pub fn clock_skew(&self) -> Option<SignedDuration> {
         self.link.clock_skew()
     }
 
-    /// For work on many workloads: what holds for all of them is asked once in a while.
+    /// Enables the cache for responses that are the same for every workload of a fleet.
     pub fn share_answers(&self) {
         self.link.share_answers();
     }
 
-    /// From now on calls carry this session: the run's identity, once it is known.
+    /// Sets the `Kubectl-Session` header of later requests, once the run ID is known.
     pub fn set_session(&self, session: &str) {
         self.link.set_session(session);
     }
@@ -268,7 +267,7 @@ async fn make_client(target: &Target, environment: &Environment, hooks: &Hooks) 
     let mut config = target.config.clone();
     let end = plugin::log_in(&mut config.auth_info, environment, hooks.plugin.as_ref()).await;
     let end = end.map_err(|reason| ConnectError::Credentials { user: target.login.clone(), reason })?;
-    // kube reads files and may run a legacy auth-provider's command: not on a thread that others wait for.
+    // kube blocks on file reads and on the command of a legacy auth provider.
     let http2 = !environment.disable_http2;
     let made = tokio::task::spawn_blocking(move || transport::client(&config, http2)).await;
     match made {
@@ -278,8 +277,8 @@ async fn make_client(target: &Target, environment: &Environment, hooks: &Hooks) 
     }
 }
 
-/// Resolves again with the context that was chosen first: a `kubectl config use-context` in another terminal must not
-/// move a run to another cluster.
+/// Pins the initial context, so that `kubectl config use-context` in another terminal cannot move a run to another
+/// cluster.
 fn rebuild(options: &ConnectOptions, environment: &Environment, first: &Target, hooks: &Hooks) -> Rebuild {
     let mut options = options.clone();
     options.context.clone_from(&first.context);

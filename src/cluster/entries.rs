@@ -1,5 +1,4 @@
-//! The contexts, clusters and users of kubeconfigs: by their names, and not looked into before they are used. May not:
-//! choose.
+//! The named contexts, clusters and users of a kubeconfig. An entry is parsed only when it is used.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +17,7 @@ pub struct Named {
     pub entry: Option<Value>,
 }
 
-/// Entries of one kind by their names, as they were written.
+/// Unparsed entries of one kind, by name.
 #[derive(Debug, Default)]
 pub struct Entries(BTreeMap<String, Entry>);
 
@@ -28,7 +27,7 @@ struct Entry {
     file: PathBuf,
 }
 
-/// At most this many names are listed in a message.
+/// Maximum number of names listed in an error message.
 const LISTED_NAMES: usize = 12;
 
 impl Entries {
@@ -43,7 +42,7 @@ impl Entries {
         self.0.keys().map(String::as_str)
     }
 
-    /// What an entry says; an empty one where it is missing and need not be there.
+    /// Parses an entry. A missing entry yields the default unless it is `required`.
     pub fn find<T: DeserializeOwned + Default>(
         &self,
         what: &'static str,
@@ -56,7 +55,7 @@ impl Entries {
         };
         let content = settled(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
         serde_json::from_value(content).map_err(|error| {
-            // Before that it may quote a token.
+            // The text before "expected" may quote a token.
             let reason = error.to_string();
             let reason = reason.rsplit_once("expected ").map_or("it cannot be read", |(_, expected)| expected);
             let reason = format!("expected {reason}");
@@ -64,7 +63,7 @@ impl Entries {
         })
     }
 
-    /// The names for a message: all of them, or some, beginning with the one that was probably meant.
+    /// The names for an error message. A long list is truncated and starts with the closest match to `like`.
     pub fn known(&self, like: &str) -> String {
         let mut names: Vec<&str> = self.names().collect();
         let more = names.len().saturating_sub(LISTED_NAMES);
@@ -80,7 +79,7 @@ impl Entries {
     }
 }
 
-/// An entry without what is empty, which says nothing, and with its paths from the folder of its file.
+/// Drops empty fields and resolves relative paths against the kubeconfig's directory.
 fn settled(content: Value, folder: &Path) -> Value {
     let Value::Object(mut fields) = content else {
         return if content.is_null() { Value::Object(serde_json::Map::new()) } else { content };
@@ -96,7 +95,7 @@ fn settled(content: Value, folder: &Path) -> Value {
             fields.retain(|_, value| !value.is_null());
         }
     }
-    // Without a separator it is looked for in $PATH.
+    // A command without a path separator is resolved through $PATH.
     if let Some(Value::String(command)) = fields.get_mut("exec").and_then(|exec| exec.get_mut("command"))
         && command.contains(std::path::MAIN_SEPARATOR)
     {

@@ -1,9 +1,8 @@
-//! What the connection takes from the process environment, read once, so that everything behind it is a function of
-//! its arguments. May not: read files or decide anything.
+//! A snapshot of the process environment, so that connection setup depends only on its arguments.
 
 use std::path::PathBuf;
 
-/// The environment variables that matter for a connection. Tests build it by hand.
+/// The environment variables that affect a connection.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     /// The non-empty entries of `$KUBECONFIG`, in order; `None` when the variable is unset or empty.
@@ -14,22 +13,21 @@ pub struct Environment {
     pub https_proxy: Option<String>,
     /// `$NO_PROXY`, else `$no_proxy`.
     pub no_proxy: Option<String>,
-    /// Whether the variables of a pod are set, which is what "in a cluster" means to client-go too.
+    /// Whether `$KUBERNETES_SERVICE_HOST` and `$KUBERNETES_SERVICE_PORT` are set, as client-go checks.
     pub in_cluster: bool,
-    /// `$DISABLE_HTTP2`, as client-go has it: for a proxy on the way that breaks HTTP/2.
+    /// `$DISABLE_HTTP2`, as in client-go: for proxies that break HTTP/2.
     pub disable_http2: bool,
-    /// What a credential plugin may do on the terminal.
     pub plugin_may: PluginMay,
 }
 
-/// How far a credential plugin may talk with a person.
+/// A credential plugin's access to the terminal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PluginMay {
-    /// A shell is completing a line.
+    /// No access, during shell completion.
     KeepQuiet,
     #[default]
     Tell,
-    /// Stdin is a terminal: somebody can answer.
+    /// Stdin is a terminal, so the plugin may prompt.
     Ask,
 }
 

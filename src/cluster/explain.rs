@@ -1,33 +1,32 @@
-//! What went wrong with a call, in one line without repetitions: `kube::Error` prints the same sentence three times
-//! when shown with its chain, and a proxy's page as if it were the server's answer.
-//! May not: give advice (that belongs to the commands).
+//! One-line messages for client errors. With its source chain, `kube::Error` repeats the same text three times, and it
+//! presents a proxy's page as the server's response. Hints belong to the commands, not here.
 
 use std::error::Error;
 use std::time::Duration;
 
 use kube::client::AuthError;
 
-/// Why a call has no answer from the API server. Found inside [`kube::Error::Service`]; see [`call_error`].
+/// A request that got no usable response. Wrapped in [`kube::Error::Service`]; see [`call_error`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// No connection: the request was not sent.
     #[error("cannot reach the API server {server}: {reason}")]
     Unreachable { server: String, reason: String },
-    /// The request was not let in.
+    /// A 401 or 403 right after an API server restart. The request had no effect.
     #[error("the API server {server} has just come back, and does not let us in yet")]
     Starting { server: String },
-    /// The request may have been carried out.
+    /// The request may have been applied.
     #[error("the API server {server} did not answer {method} {path} within {}", humantime::format_duration(*after))]
     Timeout { server: String, method: String, path: String, after: Duration },
-    /// The request may have been carried out.
+    /// The request may have been applied.
     #[error("the connection to the API server {server} broke during {method} {path}: {reason}")]
     Lost { server: String, method: String, path: String, reason: String },
-    /// Something between us and the API server answered.
+    /// An intermediary responded instead of the API server.
     #[error(
         "{server} answered {method} {path} with a web page (HTTP {status}{title}): a proxy or a login page is in the way"
     )]
     WebPage { server: String, method: String, path: String, status: u16, title: String },
-    /// Something between us and the API server answered, or the address is not an API server's.
+    /// An intermediary responded, or the address is not an API server.
     #[error(
         "{server} answered {method} {path} with a redirect (HTTP {status}): a login page is in the way, or this is not the address of an API server"
     )]
@@ -37,7 +36,7 @@ pub enum CallError {
     Credentials { reason: String },
 }
 
-/// Something that was asked of the server and not answered as hoped, for callers outside this folder.
+/// A failed API operation, for callers outside this module.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {operation}: {reason}")]
 pub struct Failure {
@@ -47,14 +46,14 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// From a client error, which is put into words here.
+    /// Formats a client error as the reason.
     pub fn new(operation: impl Into<String>, error: &kube::Error) -> Self {
         Self { operation: operation.into(), reason: explain(error) }
     }
 }
 
 impl CallError {
-    /// Whether the API server may have acted on the request, so that its effect must be read before it is sent again.
+    /// Whether the request may have been applied. If so, the caller must read the object before retrying.
     pub fn may_have_acted(&self) -> bool {
         match self {
             Self::Timeout { .. } | Self::Lost { .. } => true,
@@ -67,7 +66,7 @@ impl CallError {
     }
 }
 
-/// The [`CallError`] inside a client error, if the call failed before an answer of the API server.
+/// The [`CallError`] inside a client error, if any.
 pub fn call_error(error: &kube::Error) -> Option<&CallError> {
     match error {
         kube::Error::Service(inner) => inner.downcast_ref(),
@@ -75,7 +74,7 @@ pub fn call_error(error: &kube::Error) -> Option<&CallError> {
     }
 }
 
-/// One line for a client error: the server's own sentence for a refusal, ours for everything else.
+/// Formats a client error as one line. An API error keeps the server's message.
 pub fn explain(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => sentence(status),
@@ -104,7 +103,7 @@ fn sentence(status: &kube::core::Status) -> String {
     }
 }
 
-/// What a credential plugin or token source said.
+/// Formats an error from a credential plugin or token source.
 pub fn credentials(error: &AuthError) -> String {
     match error {
         AuthError::AuthExecRun { cmd, out } => {
@@ -118,7 +117,7 @@ pub fn credentials(error: &AuthError) -> String {
     }
 }
 
-/// An error and its causes, leaving out each cause that the text before it already says.
+/// Formats an error and its sources, omitting repeated text.
 pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut text = one_line(&error.to_string());
     let mut next = error.source();
@@ -132,7 +131,7 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
     text
 }
 
-/// The last cause only: for connection errors, where the layers above it say nothing.
+/// Formats only the root cause. The outer layers of a connection error add nothing.
 pub(super) fn root(error: &(dyn Error + 'static)) -> String {
     let mut last = error;
     while let Some(cause) = last.source() {
@@ -149,11 +148,10 @@ fn lower(text: &str) -> String {
     characters.next().map_or_else(String::new, |first| first.to_lowercase().chain(characters).collect())
 }
 
-/// The longest text of a server that is shown: a proxy's page can be megabytes.
+/// Maximum length of server text in a message. A proxy's page can be megabytes.
 const LONGEST: usize = 400;
 
-/// Text of a server as it may be shown on a terminal: one line, no control characters (they could rewrite the
-/// screen), not endless.
+/// Sanitizes server text for the terminal: one truncated line, without control characters.
 pub fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len().min(LONGEST));
     for word in text.split(|character: char| character.is_whitespace() || character.is_control()) {

@@ -1,5 +1,4 @@
-//! Who we are to the server: a user of the kubeconfig with the flags over it, and which of its credentials are sent, by
-//! the rules of client-go. May not: run a credential plugin, know the server.
+//! User credentials: flag overrides and precedence, following client-go. Does not run credential plugins.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
@@ -9,8 +8,8 @@ use kube::config::AuthInfo;
 
 use super::connect::{ConnectError, ConnectOptions, Impersonation};
 
-/// Puts the flags over the user. A flag replaces its own field and no other: with `--token` a client certificate of the
-/// kubeconfig is still sent, and it is what the server goes by.
+/// Applies flag overrides. Each flag replaces only its own field: with `--token`, the kubeconfig's client certificate
+/// is still sent, and the server authenticates by the certificate.
 pub fn override_user(user: &mut AuthInfo, options: &ConnectOptions) {
     let text = |path: &PathBuf| path.display().to_string();
     if let Some(token) = &options.token {
@@ -42,7 +41,7 @@ fn impersonate(user: &mut AuthInfo, wanted: &Impersonation) {
     }
 }
 
-/// Refuses what leaves open who we are.
+/// Rejects conflicting credentials and incomplete impersonation.
 pub fn check(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
     let basic = user.username.is_some() || user.password.is_some();
     let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
@@ -72,7 +71,7 @@ pub fn check(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
     Ok(())
 }
 
-/// What is left of a user for a server without TLS: no secret, and no plugin that would fetch one.
+/// Strips credentials and plugins, for a server without TLS. Impersonation is kept.
 pub fn without_credentials(user: AuthInfo) -> AuthInfo {
     AuthInfo {
         impersonate: user.impersonate,
@@ -83,10 +82,10 @@ pub fn without_credentials(user: AuthInfo) -> AuthInfo {
     }
 }
 
-/// Leaves the credentials that client-go would send, so that kube has nothing to choose from: the token of a file that can
-/// be read comes before another one, and a plugin only runs for somebody who has nothing else.
+/// Keeps only the credentials that client-go would send. A readable token file overrides an inline token, and a plugin
+/// runs only if there are no other credentials.
 ///
-/// The file is read here, and again with new credentials: kube would send the end of its line too.
+/// The token file is read here, and again on each refresh, because kube would send its trailing newline.
 pub fn settle(user: &mut AuthInfo) -> Result<(), ConnectError> {
     if let Some(path) = user.token_file.take().map(PathBuf::from) {
         match std::fs::read_to_string(&path) {

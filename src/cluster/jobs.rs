@@ -1,4 +1,4 @@
-//! Jobs, read for what an eviction does to them.
+//! The failure policy of a Job, which determines the effect of evicting its pods.
 
 use k8s_openapi::api::batch::v1::{PodFailurePolicy, PodFailurePolicyRule};
 use kube::core::Object;
@@ -23,10 +23,10 @@ struct Status {
     failed: Option<i32>,
 }
 
-/// What a Job bears when its spec does not say so.
+/// The default of `spec.backoffLimit`.
 const BACKOFF_LIMIT: i32 = 6;
 
-/// `None`: it is gone.
+/// Returns `None` if the Job does not exist.
 pub async fn read(client: &Client, namespace: &str, name: &str) -> Result<Option<JobView>, ClusterError> {
     let api = Api::<Object<Spec, Status>>::namespaced_with(client.clone(), namespace, &resource(WorkloadKind::Job));
     let found = api.get_opt(name).await;
@@ -38,9 +38,9 @@ fn view(job: Object<Spec, Status>) -> JobView {
     let spec = job.spec;
     let failed = job.status.and_then(|status| status.failed).unwrap_or_default();
     let rules = spec.pod_failure_policy.map(|policy| policy.rules).unwrap_or_default();
-    // The first rule that fits decides.
+    // The first matching rule applies.
     let rule = rules.iter().find(|rule| is_about_evictions(rule));
-    // Where each index counts for itself, the others' failures do not matter.
+    // With a per-index limit, failures of other indexes do not count.
     let by_index = spec.backoff_limit_per_index;
     let (bears, failed) = by_index.map_or((spec.backoff_limit.unwrap_or(BACKOFF_LIMIT), failed), |limit| (limit, 0));
     JobView {

@@ -1,4 +1,4 @@
-//! The port over kube: reads with the client's own retry, writes once. Turns every answer of the API server into a value.
+//! The kube implementation of [`Cluster`]. Reads are retried by the client; writes are sent once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -37,7 +37,7 @@ use crate::core::rollout::effect::Resize;
 use crate::core::rollout::observation::{Budget, ResizeAnswer};
 use crate::core::workload::{Rival, WorkloadKind, WorkloadRef, WorkloadView};
 
-/// Pods in the first page of a list. A later one has fewer where they would be more than `PAGE_BYTES`.
+/// Size of the first page of a pod list. Later pages are smaller if they would exceed `PAGE_BYTES`.
 const PAGE: u32 = 500;
 const PAGE_BYTES: usize = 2_500_000;
 
@@ -47,20 +47,20 @@ pub struct KubeCluster {
     pub(super) write: kube::Client,
     watch: kube::Client,
     pub(super) field_manager: String,
-    /// For what is written to workloads themselves.
+    /// The field manager for writes to workloads.
     pub workload_manager: String,
     pub(super) names: Names,
     pub rooms: Rooms,
-    /// Watched where the nodes are shared, from the first question on.
+    /// Preemption events. Watched from first use, if the node informer is enabled.
     preemptions: Arc<OnceLock<Watched<Event>>>,
-    /// By namespace.
+    /// Informers by namespace.
     gathered: Arc<Mutex<BTreeMap<String, Arc<Gathered>>>>,
 }
 
-/// What is seen once for many workloads of a namespace.
+/// The informers shared by the workloads of a namespace.
 struct Gathered {
     pods: SharedPods,
-    /// Begun for the first Deployment.
+    /// Started on the first Deployment lookup.
     workloads: OnceLock<SharedWorkloads>,
 }
 
@@ -80,12 +80,12 @@ impl KubeCluster {
         }
     }
 
-    /// From now on the nodes, and who had to leave them, are seen once for so many workloads.
+    /// Enables shared informers for nodes and preemption events, for a fleet of this many workloads.
     pub fn gather_around(&self, workloads: usize) {
         self.rooms.shared.get_or_init(|| SharedNodes::new(self.read.clone(), workloads));
     }
 
-    /// From now on the pods and Deployments of this namespace are watched once: for who glances at them, and for every run.
+    /// Starts shared informers for the pods and Deployments of a namespace. Cached reads and all runs use them.
     pub fn gather(&self, namespace: &str) {
         let mut gathered = self.gathered.lock().unwrap_or_else(PoisonError::into_inner);
         gathered.entry(namespace.to_owned()).or_insert_with(|| {
@@ -102,8 +102,8 @@ impl KubeCluster {
         self.gathered(namespace).is_some()
     }
 
-    /// The pods of a workload as they were seen last, where they are watched with others.
-    /// A run begins with a list of its own: what it finds is what a rollback goes back to.
+    /// Lists a workload's pods from the informer cache, if there is one. A run must list from the server instead,
+    /// because that list is its rollback baseline.
     pub async fn glance_at_pods(&self, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
         if let Some(gathered) = self.gathered(&workload.reference.namespace)
             && let Some(pods) = gathered.pods.pods(&workload.selector).await
@@ -113,7 +113,7 @@ impl KubeCluster {
         Ok(self.pods(workload).await?.pods)
     }
 
-    /// The workload as JSON text: what is in its template, exactly.
+    /// The workload as JSON, including its complete template.
     pub async fn manifest(&self, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
         workloads::manifest(&self.read, reference).await
     }
@@ -123,12 +123,12 @@ impl KubeCluster {
         workloads::autoscaler(&self.read, namespace, name).await
     }
 
-    /// The workloads of a namespace whose own labels fit.
+    /// The workloads of a namespace that match a label selector.
     pub async fn labelled(&self, namespace: &str, selector: &str) -> Result<Vec<WorkloadRef>, ClusterError> {
         workloads::labelled(&self.read, namespace, selector).await
     }
 
-    /// What the namespace allows each container.
+    /// The combined container `LimitRange` of a namespace.
     pub async fn limit_range(&self, namespace: &str) -> Result<LimitRange, ClusterError> {
         limit_ranges::read(&self.read, namespace).await
     }
@@ -162,7 +162,7 @@ impl Cluster for KubeCluster {
 
     fn watch(&self, workload: &WorkloadView, from: Option<Listing>) -> BoxStream<'static, PodChange> {
         let (namespace, selector) = (&workload.reference.namespace, &workload.selector);
-        // Who wants a list of its own does not believe what was seen.
+        // A caller that passes no list wants a fresh one, so the cache is bypassed.
         if let Some(listing) = &from
             && let Some(gathered) = self.gathered(namespace)
             && let Some(changes) = gathered.pods.watch(selector, &listing.pods)
@@ -247,11 +247,10 @@ impl Cluster for KubeCluster {
     }
 }
 
-/// What is kept of a pod.
+/// Projects a pod to the fields that the caller keeps.
 pub(super) type View<P> = fn(&SeenPod, &Names) -> Option<P>;
 
-/// All pods of a selector, page by page, with the resourceVersion to watch from. A page is translated while the server puts
-/// the next one together.
+/// Lists pods in pages and returns the `resourceVersion` to watch from. Each page is decoded while the next is fetched.
 pub(super) async fn list_pods<P: Send + 'static>(
     api: &PodsApi,
     selector: &str,
@@ -273,14 +272,13 @@ pub(super) async fn list_pods<P: Send + 'static>(
             return Ok(Listing { pods, version: head.resource_version.unwrap_or_default() });
         };
         let next = later.clone().continue_token(&token);
-        // It comes while this one is read.
         let (next, read) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(read));
         pods.extend(read.expect("a page is read to its end").map_err(failed)?);
         page = next.map_err(failed)?;
     }
 }
 
-/// What the API server meant (docs/resize.md, "What the API server answers").
+/// Classifies a rejected resize (docs/resize.md, "What the API server answers").
 fn refusal(status: &Status, mode: WriteMode) -> ResizeAnswer {
     let message = explain::one_line(&status.message);
     let causes = status.details.iter().flat_map(|details| &details.causes);
@@ -295,9 +293,9 @@ fn refusal(status: &Status, mode: WriteMode) -> ResizeAnswer {
         Meaning::Gone | Meaning::NamespaceEnds => ResizeAnswer::Gone,
         Meaning::Invalid if message.contains("metadata.uid") => ResizeAnswer::Gone,
         Meaning::Denied | Meaning::Invalid | Meaning::TooLarge => ResizeAnswer::Refused { message },
-        // It is asked for every patch: a run does not begin without it, and one that is at work waits.
+        // Every patch needs the webhook: preflight fails without it, while a run in progress waits.
         Meaning::WebhookSilent if mode == WriteMode::DryRun => ResizeAnswer::Refused { message },
-        // The engine reads the pod before anything is sent again.
+        // The engine reads the pod before it retries.
         Meaning::Lost => ResizeAnswer::Lost { message },
         Meaning::Busy if status.code == 429 => {
             let seconds = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);

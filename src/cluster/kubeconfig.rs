@@ -1,6 +1,5 @@
-//! Which kubeconfig files there are, what they say together, and which cluster, user and context are meant, by the rules
-//! of client-go. An entry is not looked into before it is used: a broken one that nobody uses harms nobody.
-//! May not: open connections, apply flags to what an entry says.
+//! Kubeconfig loading, merging and context selection, following client-go. Entries are parsed on use, so an unused
+//! invalid entry is harmless.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,7 @@ use super::connect::{ConnectError, ConnectOptions};
 use super::entries::{Entries, Named};
 use super::environment::Environment;
 
-/// The kubeconfig files of one invocation, merged, and where they came from.
+/// The merged kubeconfig files.
 #[derive(Debug, Default)]
 pub struct Loaded {
     pub contexts: Entries,
@@ -23,7 +22,7 @@ pub struct Loaded {
     pub files: Vec<PathBuf>,
 }
 
-/// What the merged kubeconfig and the flags choose.
+/// The context, cluster and user selected by the kubeconfig and the flags.
 #[derive(Debug)]
 pub struct Chosen {
     pub context: Option<String>,
@@ -37,7 +36,7 @@ pub struct Chosen {
 
 /// Reads `--kubeconfig`, else the files of `$KUBECONFIG` that exist, else `~/.kube/config` if it exists.
 ///
-/// Fails if the file of `--kubeconfig` is missing, or if any file cannot be read or is no kubeconfig.
+/// Fails if the `--kubeconfig` file is missing, or if any file is unreadable or invalid.
 pub fn load(options: &ConnectOptions, environment: &Environment) -> Result<Loaded, ConnectError> {
     let mut loaded = Loaded::default();
     if let Some(path) = &options.kubeconfig {
@@ -48,14 +47,14 @@ pub fn load(options: &ConnectOptions, environment: &Environment) -> Result<Loade
         Some(paths) => paths.clone(),
         None => environment.home.iter().map(|home| home.join(".kube").join("config")).collect(),
     };
-    // A path that cannot be looked at is kept, so that reading it says why.
+    // Keep a path whose existence cannot be checked, so that reading it reports the error.
     for path in candidates.iter().filter(|path| path.try_exists().unwrap_or(true)) {
         loaded.add(path)?;
     }
     Ok(loaded)
 }
 
-/// The part of a kubeconfig that matters here.
+/// The kubeconfig fields that kapr uses.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 struct Document {
@@ -66,7 +65,7 @@ struct Document {
 }
 
 impl Loaded {
-    /// The first file to set a value or a name wins, as a whole; an empty value sets nothing.
+    /// The first file to set a value or define a name wins. Entries are not merged, and empty values are ignored.
     fn add(&mut self, path: &Path) -> Result<(), ConnectError> {
         for document in read(path)? {
             let named = document.current_context.filter(|name| !name.is_empty());
@@ -80,7 +79,7 @@ impl Loaded {
     }
 }
 
-/// What a context says.
+/// A kubeconfig context.
 #[derive(Default, Deserialize)]
 struct Context {
     cluster: Option<String>,
@@ -88,8 +87,8 @@ struct Context {
     namespace: Option<String>,
 }
 
-/// Chooses context, cluster and user. What a flag names must exist, and so must what is needed: `--server` does without
-/// the cluster of the context, a plain HTTP server without its user.
+/// Selects the context, cluster and user. Entries must exist, except that `--server` makes the context's cluster
+/// optional, and a plain HTTP server makes its user optional.
 pub fn choose(loaded: &Loaded, options: &ConnectOptions) -> Result<Chosen, ConnectError> {
     let context_name = options.context.clone().or_else(|| loaded.current_context.clone());
     let context: Context = match &context_name {
@@ -111,7 +110,7 @@ pub fn choose(loaded: &Loaded, options: &ConnectOptions) -> Result<Chosen, Conne
     Ok(Chosen { context: context_name, cluster_name, cluster, user_name, user, namespace: context.namespace })
 }
 
-/// Whether this address is one of TLS. client-go takes one without a scheme for plain HTTP.
+/// Whether the address uses TLS. As in client-go, no scheme means plain HTTP.
 fn speaks_tls(server: &str) -> bool {
     server.trim_start().split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
 }
@@ -131,22 +130,22 @@ fn no_cluster(loaded: &Loaded, context: Option<String>) -> ConnectError {
     ConnectError::NoCurrentContext { files, known: loaded.contexts.known("") }
 }
 
-/// The documents of a file; there is one as a rule.
+/// Reads the YAML documents of a file, usually one.
 fn read(path: &Path) -> Result<Vec<Document>, ConnectError> {
     let path_owned = path.to_owned();
     let bytes = std::fs::read(path).map_err(|source| match source.kind() {
         ErrorKind::NotFound => ConnectError::KubeconfigMissing { path: path_owned.clone() },
-        // Windows only says that access is denied.
+        // Windows reports a directory as "access denied".
         _ if path.is_dir() => ConnectError::KubeconfigIsDirectory { path: path_owned.clone() },
         _ => ConnectError::KubeconfigUnreadable { path: path_owned.clone(), source },
     })?;
-    // PowerShell writes UTF-16, with a mark.
+    // PowerShell writes UTF-16 with a byte order mark.
     let marked = bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]);
     if !marked && std::str::from_utf8(&bytes).is_err() {
         return Err(ConnectError::KubeconfigUnreadable { path: path_owned, source: ErrorKind::InvalidData.into() });
     }
     serde_saphyr::read(&mut bytes.as_slice()).collect::<Result<_, _>>().map_err(|error| {
-        // The rest of the text is a drawing of the source, which may hold a token.
+        // Later lines quote the source, which may contain a token.
         let text = error.to_string();
         let reason = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
         ConnectError::KubeconfigInvalid { path: path_owned, reason }

@@ -1,4 +1,4 @@
-//! What a namespace's `LimitRange`s say of each container.
+//! The container constraints of a namespace's `LimitRange`s.
 
 use k8s_openapi::api::core::v1 as api;
 use kube::api::ListParams;

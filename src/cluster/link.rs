@@ -1,5 +1,5 @@
-//! What happens around each call: headers, deadline, retry of reads, new credentials on a 401, warnings, trace, clock.
-//! One [`Link`] stands behind all clients of a connection. May not: read a kubeconfig, print.
+//! Request middleware: headers, deadlines, read retries, credential refresh on 401, warnings, tracing and clock skew.
+//! All clients of a connection share one [`Link`]. Must not read a kubeconfig or print.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -25,20 +25,20 @@ use super::shared;
 use super::turns::{Turns, is_first, is_passing, retry_pause};
 use super::warnings;
 
-/// Makes a new client from the kubeconfig as it is now.
+/// Builds a new client from the current kubeconfig.
 pub type Rebuild = Box<dyn Fn() -> BoxFuture<'static, Result<kube::Client, ConnectError>> + Send + Sync>;
 
-/// Takes one thing that a call brought along.
+/// A callback.
 pub type Hook<T> = Arc<dyn Fn(&T) + Send + Sync>;
 
-/// Where the side answers of calls go. Called from any task; must not block.
+/// Callbacks for request side effects. They may be called from any task and must not block.
 #[derive(Clone, Default)]
 pub struct Hooks {
-    /// Each distinct `Warning` of the server, once.
+    /// Called once for each distinct `Warning` header.
     pub warning: Option<Hook<str>>,
     /// Each request, for `-v=6`.
     pub request: Option<Hook<RequestTrace>>,
-    /// A credential plugin begins to talk on the terminal (true), or has ended.
+    /// Called when a credential plugin starts (true) and exits (false).
     pub plugin: Option<Hook<bool>>,
 }
 
@@ -47,20 +47,20 @@ pub struct Hooks {
 pub struct RequestTrace {
     pub method: String,
     pub url: String,
-    /// `None` if there was no answer.
+    /// `None` if there was no response.
     pub status: Option<StatusCode>,
     pub latency: Duration,
 }
 
 impl fmt::Display for RequestTrace {
-    /// kubectl's form: `GET https://host/path 200 OK in 12 milliseconds`.
+    /// kubectl's format: `GET https://host/path 200 OK in 12 milliseconds`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let status = self.status.map_or_else(|| "no answer".to_owned(), |status| status.to_string());
         write!(f, "{} {} {status} in {} milliseconds", self.method, self.url, self.latency.as_millis())
     }
 }
 
-/// Which promises a client keeps; see the fields of [`super::connect::Connection`].
+/// A client's deadline and retry behavior; see the fields of [`super::connect::Connection`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Read,
@@ -68,21 +68,21 @@ pub enum Mode {
     Watch,
 }
 
-/// The client in use and how often it was replaced.
+/// The current client. `generation` increases with each credential refresh.
 #[derive(Clone)]
 struct Base {
     client: kube::Client,
     generation: u64,
 }
 
-/// What all clients of a connection share.
+/// State shared by all clients of a connection.
 pub struct Link {
     server: String,
-    /// The proxy in front of the server, which may be what cannot be reached.
+    /// The proxy, if any, for connection errors.
     proxy: Option<String>,
     base: RwLock<Base>,
     rebuild: Option<Rebuild>,
-    /// Held while credentials are renewed; the time of the last renewal that did not help.
+    /// Locked during a credential refresh. Holds the time of the last unsuccessful one.
     renewal: tokio::sync::Mutex<Option<Instant>>,
     request_timeout: Option<Duration>,
     headers: RwLock<HeaderMap>,
@@ -91,14 +91,14 @@ pub struct Link {
     clock_skew: Mutex<Option<SignedDuration>>,
     turns: Turns,
     comeback: Comeback,
-    /// Only where many workloads are worked on.
+    /// The response cache, enabled only for fleets.
     shared: OnceLock<Recent<String, Response<Body>>>,
 }
 
-/// A renewal that did not help is not tried again for this long: a thousand refused calls must not start a thousand
-/// credential plugins.
+/// Cooldown after an unsuccessful refresh, so that 1,000 rejected requests do not run the credential plugin 1,000
+/// times.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(30);
-/// Reads are sent at most this often.
+/// Maximum number of attempts for a read.
 const READ_ATTEMPTS: u32 = 6;
 
 const KUBECTL_COMMAND: HeaderName = HeaderName::from_static("kubectl-command");
@@ -134,7 +134,7 @@ impl Link {
         })
     }
 
-    /// A client whose calls go through this link.
+    /// Creates a client that uses this middleware.
     pub(super) fn client(self: &Arc<Self>, mode: Mode, namespace: &str) -> kube::Client {
         let link = Arc::clone(self);
         let service = tower::service_fn(move |request: Request<Body>| {
@@ -157,7 +157,7 @@ impl Link {
         set_header(&mut headers, KUBECTL_SESSION, session);
     }
 
-    /// Replaces the client behind all clients of this link.
+    /// Refreshes the credentials of all clients.
     pub(super) async fn rebuild(&self) -> Result<(), ConnectError> {
         let _one_at_a_time = self.renewal.lock().await;
         self.replace().await
@@ -175,12 +175,12 @@ impl Link {
         self.base.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// From now on, what holds for every workload is asked once for all.
+    /// Enables the response cache.
     pub(super) fn share_answers(&self) {
         self.shared.get_or_init(Recent::default);
     }
 
-    /// One call of a client: the answer that another one was given just now, or one of its own.
+    /// Serves a request from the response cache, or sends it.
     async fn call(self: &Arc<Self>, mode: Mode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let shared = self.shared.get().filter(|_| mode == Mode::Read);
         match shared.and_then(|shared| Some((shared, shared::question(&request)?))) {
@@ -191,7 +191,7 @@ impl Link {
         }
     }
 
-    /// With everything around it.
+    /// Sends a request, refreshing credentials if they have expired or are rejected.
     async fn ask(self: &Arc<Self>, mode: Mode, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
         {
             let headers = self.headers.read().unwrap_or_else(PoisonError::into_inner);
@@ -207,7 +207,7 @@ impl Link {
             && let Some(again) = again
             && apart(Arc::clone(self).renew_after_refusal(generation)).await??
         {
-            // The server did not act on a request that it did not let in: sending it again is safe for every verb.
+            // An unauthenticated request has no effect, so resending is safe for every verb.
             let answer = self.bounded(mode, again).await?;
             if answer.status() == StatusCode::UNAUTHORIZED {
                 let link = Arc::clone(self);
@@ -222,18 +222,19 @@ impl Link {
         self.rebuild.is_some() && self.valid_until().is_some_and(|end| Timestamp::now() >= end)
     }
 
-    /// Not before: a person may be asked each time. A call that the end overtakes is refused, and sent again.
+    /// Refreshes only after expiry, because each refresh may prompt the user. A request that races the expiry gets a
+    /// 401 and is resent.
     async fn renew_at_end(self: Arc<Self>) {
         let mut failed = self.renewal.lock().await;
         if !self.has_ended() || failed.is_some_and(|at| at.elapsed() < RENEWAL_PAUSE) {
             return;
         }
-        // By the server's clock the old ones may still do; if not, the 401 says why.
+        // By the server's clock the old credentials may still be valid. If not, the 401 reports the error.
         let renewed = self.replace().await.is_ok() && !self.has_ended();
         *failed = (!renewed).then(Instant::now);
     }
 
-    /// Whether the call should be sent again: the credentials are newer than those it was refused with.
+    /// Refreshes after a 401. Returns whether the credentials are now newer than the rejected generation.
     async fn renew_after_refusal(self: Arc<Self>, refused: u64) -> Result<bool, BoxError> {
         if self.rebuild.is_none() {
             return Ok(false);
@@ -254,7 +255,7 @@ impl Link {
         }
     }
 
-    /// The call within its deadline: for unary calls until the last byte of the answer.
+    /// Applies the deadline, which covers the whole response body. Streams are exempt.
     async fn bounded(&self, mode: Mode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         if is_stream(&request) {
@@ -266,7 +267,7 @@ impl Link {
         };
         let deadline = Instant::now() + limit;
         tokio::select! {
-            // First: a process that was stopped for longer must not send now what it had decided to send then.
+            // Check the deadline first: a process that was suspended past it must not send a stale request.
             biased;
             () = tokio::time::sleep_until(deadline) => {
                 let (server, method) = (self.server.clone(), method.to_string());
@@ -289,11 +290,11 @@ impl Link {
             attempt += 1;
             let again = copy(&request).filter(|_| repeats && attempt < READ_ATTEMPTS);
             let once = Box::pin(self.once(request));
-            // Within the deadline: what was decided long ago must not be sent.
+            // Queueing counts toward the deadline, so a stale request is never sent.
             let outcome = if waits { self.turns.of(repeats, once).await } else { once.await };
             let pause = match &outcome {
                 Ok(answer) if is_passing(answer.status()) => retry_pause(answer.headers(), attempt),
-                // A server that cannot be reached is told at once; a connection that broke is worth another try.
+                // An unreachable server is reported immediately; a broken connection is retried.
                 Err(error)
                     if matches!(error.downcast_ref(), Some(CallError::Lost { .. } | CallError::Starting { .. })) =>
                 {
@@ -302,7 +303,7 @@ impl Link {
                 Ok(_) | Err(_) => return outcome,
             };
             match again {
-                // Better the server's answer than a timeout that hides it.
+                // If the retry would pass the deadline, return the server's response rather than a timeout.
                 Some(next) if deadline.is_none_or(|deadline| Instant::now() + pause < deadline) => {
                     tokio::time::sleep(pause).await;
                     request = next;
@@ -312,7 +313,7 @@ impl Link {
         }
     }
 
-    /// One try, until the last byte of the answer.
+    /// Makes one attempt and reads the whole response body.
     async fn once(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         let answer = self.send(request).await?;
@@ -326,7 +327,7 @@ impl Link {
             CallError::Lost { server, method, path, reason }
         };
         let bytes = body.collect().await.map_err(|error| lost(explain::root(&error)))?.to_bytes();
-        // Not every login page says what it is; no answer of Kubernetes begins like that.
+        // Some login pages have the wrong content type. No Kubernetes response starts with `<`.
         if bytes.trim_ascii_start().starts_with(b"<") {
             return Err(self.web_page(parts.status, &method, &path));
         }
@@ -336,7 +337,7 @@ impl Link {
         Ok(Response::from_parts(parts, Body::from(bytes)))
     }
 
-    /// Sends once and notes what the answer's head says.
+    /// Sends once and processes the response headers.
     async fn send(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let client = self.current().client;
@@ -367,7 +368,7 @@ impl Link {
             return CallError::Credentials { reason: explain::credentials(auth) }.into();
         }
         let Some(transport) = inner.downcast_ref::<hyper_util::client::legacy::Error>() else {
-            // Not the network's: an error that is ours already, or that of another transport.
+            // Either already a `CallError`, or an error from a non-network transport.
             if inner.is::<CallError>() {
                 return inner;
             }
@@ -387,7 +388,7 @@ impl Link {
     fn refuse_web_page(&self, answer: Response<Body>, method: &Method, path: &str) -> Result<Response<Body>, BoxError> {
         let status = answer.status();
         if status.is_redirection() {
-            // Where to is not shown: such addresses carry sessions.
+            // The location is not shown, because it may contain a session token.
             let (server, method, path) = (self.server.clone(), method.to_string(), path.to_owned());
             return Err(CallError::Redirect { server, method, path, status: status.as_u16() }.into());
         }
@@ -416,7 +417,7 @@ impl Link {
         }
     }
 
-    /// The `Date` header has whole seconds: half a second is the best guess for the part that it leaves out.
+    /// The `Date` header is truncated to seconds, so half a second is added.
     fn note_date(&self, headers: &HeaderMap, sent_at: Timestamp, latency: Duration) {
         let date = headers.get(DATE).and_then(|date| date.to_str().ok());
         let server = date.and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
@@ -428,12 +429,13 @@ impl Link {
     }
 }
 
-/// Work that other calls wait for goes on by itself: its caller may be waiting for one of them. It ends when the caller gives up.
+/// Runs `work` as its own task, so that it progresses while the caller is not polled: the caller may be waiting for a
+/// request that is blocked on `work`. Dropping the future aborts the task.
 async fn apart<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T, JoinError> {
     JoinSet::from_iter([work]).join_next().await.expect("there is one")
 }
 
-/// A header value from text that may hold anything; what cannot be a header is left out.
+/// Sets a header, or removes it if the value is empty or invalid.
 fn set_header(headers: &mut HeaderMap, name: HeaderName, text: &str) {
     match HeaderValue::from_str(text) {
         Ok(value) if !text.is_empty() => headers.insert(name, value),
@@ -441,7 +443,7 @@ fn set_header(headers: &mut HeaderMap, name: HeaderName, text: &str) {
     };
 }
 
-/// The same request again, unless its body is a stream.
+/// Clones a request, unless its body is a stream.
 fn copy(request: &Request<Body>) -> Option<Request<Body>> {
     let mut copy = Request::new(request.body().try_clone()?);
     *copy.method_mut() = request.method().clone();
@@ -451,7 +453,7 @@ fn copy(request: &Request<Body>) -> Option<Request<Body>> {
     Some(copy)
 }
 
-/// Calls whose answer does not end by itself get no deadline, whichever client sends them.
+/// Whether the response is a stream. Streams have no deadline on any client.
 pub(super) fn is_stream(request: &Request<Body>) -> bool {
     let query = request.uri().query().unwrap_or_default();
     let asks = |name: &str| {
@@ -462,14 +464,14 @@ pub(super) fn is_stream(request: &Request<Body>) -> bool {
     asks("watch") || asks("follow") || request.headers().contains_key(http::header::UPGRADE)
 }
 
-/// Reviews ("who am I", "may I") are created and kept nowhere.
+/// Whether the request is an authentication or authorization review. These are not persisted, so they can be retried.
 fn stores_nothing(request: &Request<Body>) -> bool {
     let path = request.uri().path();
     request.method() == Method::POST
         && (path.starts_with("/apis/authorization.k8s.io/") || path.starts_with("/apis/authentication.k8s.io/"))
 }
 
-/// Whether an answer ends as every object of the API ends in its form.
+/// Whether a JSON or protobuf body is complete rather than truncated.
 fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
     let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let ends = match kind {

@@ -1,4 +1,4 @@
-//! Calls that share one renewal of the credentials.
+//! Concurrent requests that share one credential refresh.
 
 use futures::FutureExt as _;
 
@@ -9,7 +9,7 @@ fn answering(status: u16) -> kube::Client {
     kube::Client::new(tower::service_fn(answer), "shop")
 }
 
-/// A run does not read its watch while it waits for a write of the record.
+/// A run does not poll its watch while it waits for a record write.
 #[tokio::test(start_paused = true)]
 async fn a_call_that_nobody_waits_for_now_holds_up_no_renewal() {
     let rebuild: Rebuild = Box::new(|| tokio::time::sleep(Duration::from_secs(2)).map(|()| Ok(answering(200))).boxed());

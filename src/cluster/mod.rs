@@ -1,5 +1,5 @@
-//! The port to Kubernetes and what stands behind it. `kube::Error` does not leave this folder.
-//! May not: decide anything about a rollout.
+//! The Kubernetes interface and its kube implementation. `kube::Error` does not leave this module, and no rollout
+//! decision is made here.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -75,44 +75,43 @@ pub mod workloads;
 pub use kube_cluster::KubeCluster;
 pub use lifecycle_kube::KubeLifecycle;
 
-/// The owner of the fields that kapr changes, unless `--field-manager` says otherwise.
+/// The default of `--field-manager`.
 pub const FIELD_MANAGER: &str = "kubectl-kapr";
 
-/// The same for workloads: Flux takes back what a manager wrote whose name begins with `kubectl`.
+/// The default field manager for workloads. Flux reverts fields owned by managers whose name starts with `kubectl`.
 pub const WORKLOAD_MANAGER: &str = "kapr";
 
-/// What the engine needs of a cluster. A refusal is an answer; an error means that nobody knows.
+/// The engine's interface to a cluster. A rejected write is a value; an error means that the state is unknown.
 pub trait Cluster: policies::Policies + adoptions::Adoptions + startup::StartupPods {
-    /// The workload as it is; `None` when there is none of that name.
+    /// Gets a workload from the server. `None` if it does not exist.
     fn workload(
         &self,
         reference: &WorkloadRef,
     ) -> impl Future<Output = Result<Option<WorkloadView>, ClusterError>> + Send;
 
-    /// The same as it was seen last, where it is watched with others.
+    /// Gets a workload from the informer cache if there is one, otherwise from the server.
     fn glance(
         &self,
         reference: &WorkloadRef,
     ) -> impl Future<Output = Result<Option<WorkloadView>, ClusterError>> + Send;
 
-    /// Other controllers that act on the same resources. What may not be read is not there.
+    /// Other controllers that act on the same resources. Those the user cannot list are omitted.
     fn rivals(&self, reference: &WorkloadRef) -> impl Future<Output = Vec<Rival>> + Send;
 
     /// Every pod that the workload's selector matches, listed in pages.
     fn pods(&self, workload: &WorkloadView) -> impl Future<Output = Result<Listing, ClusterError>> + Send;
 
-    /// The same pods, from now on: beginning with `from` if there is a list that is only just old, else with a list of
-    /// its own. Never ends by itself, except with `Refused`.
+    /// Watches the same pods, starting from the recent list `from` or from a new list. Ends only if access is denied.
     fn watch(&self, workload: &WorkloadView, from: Option<Listing>) -> BoxStream<'static, PodChange>;
 
     /// One pod, read from the server (never from a cache).
     fn pod(&self, namespace: &str, name: &str) -> impl Future<Output = Result<Option<PodView>, ClusterError>> + Send;
 
-    /// Patches `pods/resize` with the changed keys and the UID, once: no retry here.
+    /// Patches `pods/resize` with the changed keys and the pod's UID. Does not retry.
     fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> impl Future<Output = Resized> + Send;
 
-    /// Pods that the scheduler sent away since then to make room for these, as `namespace/name`: events say so for an hour. Who may not
-    /// list events everywhere sees those of the namespace.
+    /// The pods preempted by these pods since `since`, as `namespace/name`. Based on events, which are retained for an
+    /// hour. Limited to the namespace if the user cannot list events cluster-wide.
     fn preempted(
         &self,
         namespace: &str,
@@ -120,59 +119,59 @@ pub trait Cluster: policies::Policies + adoptions::Adoptions + startup::StartupP
         since: Timestamp,
     ) -> impl Future<Output = Result<BTreeMap<PodUid, String>, ClusterError>> + Send;
 
-    /// What the `PodDisruptionBudget`s of these pods allow at the moment.
+    /// The disruptions that the workload's `PodDisruptionBudget`s currently allow.
     fn budget(&self, workload: &WorkloadView) -> impl Future<Output = Result<Budget, ClusterError>> + Send;
 }
 
-/// Pods as they were at one version of the cluster's state.
+/// A consistent list of pods.
 #[derive(Debug)]
 pub struct Listing<P = PodView> {
     pub pods: Vec<P>,
-    /// The resourceVersion of the list: what a watch goes on from.
+    /// The list's `resourceVersion`, from which a watch starts.
     pub version: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteMode {
     Real,
-    /// `dryRun=All`: admission decides, nothing is stored.
+    /// `dryRun=All`: admission runs, but nothing is persisted.
     DryRun,
 }
 
-/// The answer to a resize, with the pod as the server returned it.
+/// The result of a resize request, with the pod that the server returned.
 #[derive(Debug)]
 pub struct Resized {
     pub answer: ResizeAnswer,
     pub pod: Option<PodView>,
 }
 
-/// What the pod watch has to tell.
+/// An event of the pod watch.
 #[derive(Debug)]
 pub enum PodChange<P = PodView> {
-    /// A complete list: pods that are not in it are gone.
+    /// A complete list. Pods that are not in it have been deleted.
     Listed(Vec<P>),
     Seen(P),
     Deleted(PodUid),
-    /// The API server does not answer; the watch goes on trying.
+    /// The API server is unreachable. The watch keeps retrying.
     Blind(String),
-    /// The watch is connected (again).
+    /// The watch has connected or reconnected.
     Connected,
-    /// The right to read pods is not there (any more): final.
+    /// The user may not read pods. This ends the watch.
     Refused(String),
 }
 
-/// A read that has no answer, in one sentence without the client's repetitions.
+/// A failed read, with a one-line reason.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClusterError {
     #[error("{operation}: {reason}")]
     Unknown { operation: String, reason: String },
-    /// 403, or 401 with credentials that were read again: trying again does not help.
+    /// A 403, or a 401 after a credential refresh. Not retryable.
     #[error("{operation}: {reason}")]
     Forbidden { operation: String, reason: String },
 }
 
 impl ClusterError {
-    /// Names what was tried; the reason is the server's own sentence where it gave one.
+    /// Wraps a client error with the operation that failed.
     pub fn of(operation: impl Into<String>, error: &::kube::Error) -> Self {
         let (operation, reason) = (operation.into(), explain::explain(error));
         match error {

@@ -1,5 +1,5 @@
-//! Who may change a resize on its way into the cluster: admission policies and webhooks by their rules. What may not be read is
-//! not named.
+//! Lookup of the mutating admission policies and webhooks whose rules match a resize. Those the user cannot list are
+//! omitted.
 
 use kube::Client;
 use kube::api::ListParams;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 
-/// `MutatingAdmissionPolicy cpu-floor`; several are all named, and none is the cluster's admission.
+/// Names all candidates, such as `MutatingAdmissionPolicy cpu-floor`, or returns a generic name if there are none.
 pub(super) async fn who_changes_a_resize(client: &Client) -> String {
     let read = async |plural: &str| {
         let request = Request::new(format!("{GROUP}/{plural}")).list(&ListParams::default()).ok()?;

@@ -1,4 +1,4 @@
-//! Names of what is in the cluster, for completion: one page each, and nothing when there is no answer.
+//! Resource names for shell completion. Each lookup reads one page and returns nothing on failure.
 
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::ListParams;
@@ -12,15 +12,14 @@ use super::seen_workload::{Status, api};
 use super::workloads::manifest;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// More names than this do not help on a command line.
+/// Maximum number of completion candidates per kind.
 const MOST_NAMES: u32 = 500;
 
-/// The namespaces.
 pub async fn namespaces(connection: Connection) -> Vec<String> {
     names(&Api::<Namespace>::all(connection.read), "").await
 }
 
-/// `deployment/web` and the like, in the connection's namespace.
+/// Names such as `deployment/web`, in the connection's namespace.
 pub async fn workloads(connection: Connection) -> Vec<String> {
     use WorkloadKind::{DaemonSet, Deployment, Job, Rollout, StatefulSet};
     let names = [Deployment, StatefulSet, DaemonSet, Job, Rollout].map(|kind| {
@@ -30,12 +29,12 @@ pub async fn workloads(connection: Connection) -> Vec<String> {
     futures::future::join_all(names).await.concat()
 }
 
-/// `pod/web-0` and the like, in the connection's namespace.
+/// Names such as `pod/web-0`, in the connection's namespace.
 pub async fn pods(connection: Connection) -> Vec<String> {
     names(&Api::<Pod>::namespaced(connection.read, &connection.namespace), "pod/").await
 }
 
-/// The containers of a workload's template: no sidecar that only the pods have, and none that begins before the others.
+/// The containers of a workload's template, excluding init containers and injected sidecars.
 pub async fn containers(connection: &Connection, workload: &WorkloadRef) -> Result<Vec<String>, ClusterError> {
     let text = manifest(&connection.read, workload).await?.unwrap_or_default();
     let manifest = serde_json::from_str::<Value>(&text).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Whether somebody adds and removes nodes: what Karpenter and the cluster autoscaler leave on nodes and in `kube-system`.
+//! Detection of Karpenter and the cluster autoscaler, from nodes and from `kube-system`.
 
 use std::time::Duration;
 
@@ -11,20 +11,20 @@ use serde_json::Value;
 use crate::core::node_scaler::NodeScaler;
 use crate::core::time::elapsed;
 
-/// Labels of nodes that Karpenter has made; older versions had the second one.
+/// Labels of nodes created by Karpenter. Older versions use the second.
 const OF_KARPENTER: [&str; 2] = ["karpenter.sh/nodepool", "karpenter.sh/provisioner-name"];
 
-/// Taints of nodes that the cluster autoscaler is about to remove, or might.
+/// Taints of nodes that the cluster autoscaler is removing or may remove.
 const OF_AUTOSCALER: [&str; 2] = ["ToBeDeletedByClusterAutoscaler", "DeletionCandidateOfClusterAutoscaler"];
 
-/// Written every few seconds by a cluster autoscaler that is at work, with the time in an annotation.
+/// The `ConfigMap` that a running cluster autoscaler updates every few seconds, and its timestamp annotation.
 const STATUS: &str = "cluster-autoscaler-status";
 const WRITTEN: &str = "cluster-autoscaler.kubernetes.io/last-updated";
 
-/// One that has not written for so long is not there any more.
+/// An autoscaler whose status is older than this is considered stopped.
 const SILENT: Duration = Duration::from_mins(10);
 
-/// What a node says.
+/// Detects an autoscaler from a node's labels and taints.
 pub(super) fn of_node(node: &Value) -> Option<NodeScaler> {
     let taints = node["spec"]["taints"].as_array().map(Vec::as_slice).unwrap_or_default();
     let is_tainted = taints.iter().any(|taint| OF_AUTOSCALER.iter().any(|key| taint["key"] == *key));
@@ -34,14 +34,14 @@ pub(super) fn of_node(node: &Value) -> Option<NodeScaler> {
     is_tainted.then_some(NodeScaler::ClusterAutoscaler)
 }
 
-/// What the cluster says. Who may not read it is told nothing.
+/// Detects the cluster autoscaler from its status `ConfigMap`. `None` if that is unreadable.
 pub async fn of_cluster(client: &Client, now: Timestamp) -> Option<NodeScaler> {
     let status = Api::<ConfigMap>::namespaced(client.clone(), "kube-system").get_opt(STATUS).await.ok()??;
     let written = status.metadata.annotations?.remove(WRITTEN)?;
     (elapsed(time(&written)?, now) <= SILENT).then_some(NodeScaler::ClusterAutoscaler)
 }
 
-/// `2026-09-15 04:05:52.354884346 +0000 UTC`.
+/// Parses `2026-09-15 04:05:52.354884346 +0000 UTC`.
 fn time(text: &str) -> Option<Timestamp> {
     let (text, _zone) = text.rsplit_once(' ')?;
     BrokenDownTime::parse("%Y-%m-%d %H:%M:%S%.f %z", text).ok()?.to_timestamp().ok()

@@ -1,4 +1,4 @@
-//! What nodes can give and who is on them, as far as we may see. A right that is missing leaves things out.
+//! Node capacity and the pods that use it. Anything the user cannot read is omitted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -23,22 +23,22 @@ use crate::core::pod::{ContainerRole, PodUid};
 use crate::core::resources::{Amounts, Resources};
 use crate::core::room::{Detail, NodeRoom, Tenant};
 
-/// So many nodes are asked about at once.
+/// Maximum number of nodes read concurrently.
 const AT_ONCE: usize = 10;
 
-/// Nodes as they were read a moment ago. Workloads of a fleet are on the same ones, and to read the hundred pods of each takes long.
+/// A short-lived cache of node capacity. A fleet's workloads share nodes, and listing each node's pods is slow.
 #[derive(Clone, Default)]
 pub struct Rooms {
     recent: Arc<Recent<Question, NodeRoom>>,
-    /// Only for many workloads.
+    /// Enabled only for fleets.
     pub(super) shared: Arc<OnceLock<SharedNodes>>,
 }
 
-/// The node, and the namespace whose budgets may be all that can be read, where it is to be known who makes room.
+/// The cache key. Preemption reads include the namespace, because only its PDBs may be readable.
 type Question = (Arc<str>, Detail, Option<String>);
 
 impl Rooms {
-    /// The nodes of these names that may be read.
+    /// Reads the named nodes, skipping unreadable ones.
     pub async fn read(&self, client: &Client, namespace: &str, names: Vec<Arc<str>>, detail: Detail) -> Vec<NodeRoom> {
         let mut known = match self.shared.get() {
             Some(shared) => shared.rooms(&names, detail).await.unwrap_or_default(),
@@ -50,7 +50,7 @@ impl Rooms {
             let known = known.remove(&name);
             let question = (Arc::clone(&name), detail, who_leaves.then(|| namespace.to_owned()));
             let room = room(client, namespace, name, &budgets, detail);
-            // Who sees the pods of one namespace only sees others in the next.
+            // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
             let copy = move |room: &NodeRoom| (room.sees_all || detail == Detail::Size).then(|| room.clone());
             async move {
                 if known.is_some() {
@@ -63,7 +63,7 @@ impl Rooms {
     }
 }
 
-/// Of all namespaces, or of the one that may be read.
+/// Lists PDBs in all namespaces, falling back to `namespace`.
 async fn budgets(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget> {
     let all = ListParams::default();
     let found = match Api::<PodDisruptionBudget>::all(client.clone()).list(&all).await {
@@ -80,7 +80,7 @@ async fn room(
     budgets: &[PodDisruptionBudget],
     detail: Detail,
 ) -> Option<NodeRoom> {
-    // As JSON: a field that decides here is newer than the types.
+    // Untyped, because `podPreemptionPolicy` is newer than the k8s-openapi types.
     let request = Request::new(Node::url_path(&(), None)).get(&name, &GetParams::default()).ok()?;
     let node = async { empty_room(&client.request(request).await.ok()?) };
     if detail == Detail::Size {
@@ -93,7 +93,7 @@ async fn room(
     let sees_all = everywhere.is_ok();
     let pods = match everywhere {
         Ok(pods) => pods,
-        // Who may not see every pod sees those of the namespace.
+        // Fall back to the namespace if the user cannot list pods cluster-wide.
         Err(_) => PodsApi::new(client, namespace).list(&here).await.ok()?,
     };
     let mut tenants = pods.items.iter().flatten().filter_map(|pod| tenant(pod, budgets)).collect::<Vec<_>>();
@@ -108,7 +108,7 @@ async fn room(
     Some(NodeRoom { tenants, sees_all, budgets, ..node })
 }
 
-/// What a node says of itself.
+/// Converts a node, without its pods.
 pub(super) fn empty_room(node: &Value) -> Option<NodeRoom> {
     Some(NodeRoom {
         name: node["metadata"]["name"].as_str()?.into(),
@@ -119,7 +119,7 @@ pub(super) fn empty_room(node: &Value) -> Option<NodeRoom> {
     })
 }
 
-/// As the scheduler reads a budget: an empty selector covers nobody.
+/// Matches a PDB as the scheduler does: an empty selector matches no pod.
 fn covers(budget: &PodDisruptionBudget, pod: &Meta) -> bool {
     let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     let selector = selector.filter(|selector| **selector != LabelSelector::default());
@@ -132,7 +132,7 @@ fn is_set(value: &Value) -> bool {
     !matches!(value, Value::Null | Value::Bool(false)) && value.as_array().is_none_or(|list| !list.is_empty())
 }
 
-/// A pod with what the scheduler counts for it; `None` once it has ended.
+/// Converts a pod, with its requests as the scheduler counts them. `None` if it has terminated.
 pub(super) fn tenant(pod: &SeenPod, budgets: &[PodDisruptionBudget]) -> Option<Tenant> {
     let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref());
     if matches!(status.and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed")) {

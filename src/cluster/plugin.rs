@@ -1,8 +1,7 @@
-//! Credential plugins (`exec` in a kubeconfig). kube runs them three times for one client, blocks a thread on them and
-//! never again after a 401; here one runs once, and what it answers is put where a plain token or certificate would stand.
+//! Exec credential plugins. kube runs a plugin three times per client, blocks a thread on it, and does not rerun it
+//! after a 401. Here it runs once, and its output becomes a static token or certificate.
 //!
-//! A plugin may have to ask a person, or show where to log in. So what it says on stderr is not ours to hold back, it has
-//! all the time it wants, and the live view keeps off the terminal meanwhile. May not: read a kubeconfig.
+//! A plugin may prompt or print a login URL, so it inherits stderr, has no timeout, and suspends the live view.
 
 use std::io::ErrorKind;
 use std::process::Stdio;
@@ -18,8 +17,8 @@ use super::environment::{Environment, PluginMay};
 use super::explain;
 use super::link::Hook;
 
-/// Runs the plugin, if the user has one, and replaces it by its answer. `talks` learns when it begins (true) and ends.
-/// Gives the time at which the credentials end; fails with a reason in words.
+/// Runs the user's plugin, if any, and replaces it with the credentials it prints. Returns their expiry time. `talks`
+/// is called when the plugin starts (true) and exits (false).
 pub(super) async fn log_in(
     user: &mut AuthInfo,
     environment: &Environment,
@@ -41,7 +40,7 @@ pub(super) async fn log_in(
     end.map_err(|_| format!("credential plugin \"{}\" gave an end that is not a time", name(&exec)))
 }
 
-/// While this lives, the terminal is the plugin's; also when nobody waits for the plugin any more.
+/// A guard that reserves the terminal for the plugin, and releases it even if the caller is cancelled.
 struct Talk<'a>(Option<&'a Hook<bool>>);
 
 impl<'a> Talk<'a> {
@@ -99,7 +98,7 @@ async fn run(exec: &ExecConfig, environment: &Environment, talks: Option<&Hook<b
     if !answer.status.success() {
         return Err(format!("credential plugin \"{}\" failed ({})", name(exec), answer.status));
     }
-    // client-go takes YAML too, and some plugins rely on it. The answer holds secrets: no part of it is shown.
+    // client-go also accepts YAML, and some plugins rely on that. The output is secret and never appears in errors.
     let credential: Result<ExecCredential, _> = serde_saphyr::from_slice(&answer.stdout);
     credential
         .ok()

@@ -1,5 +1,5 @@
-//! The bytes of a watch of pods as events: frames of protobuf, or lines of JSON from a server that speaks nothing else. Controllers
-//! watch in protobuf, so the server has written each event that way already.
+//! Decoding of a pod watch stream: protobuf frames, or JSON lines if the server supports only JSON. Controllers watch
+//! in protobuf, so the server has already serialized each event that way.
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -13,18 +13,18 @@ use super::pod_fields::{FAILURE, POD};
 use super::protobuf::{self, Field};
 use super::seen_pod::SeenPod;
 
-/// They end with the first that cannot be read. One that is cut off is left out.
+/// The stream ends at the first decoding error. A truncated final event is dropped.
 pub(super) type Events = BoxStream<'static, kube::Result<Event>>;
 
 pub(super) enum Event {
     Seen(SeenPod),
     Deleted(SeenPod),
-    /// Nothing but a newer version.
+    /// Carries only a new `resourceVersion`.
     Bookmark(SeenPod),
     Failed(Status),
 }
 
-/// No object is that large: etcd takes 1.5 MB.
+/// Maximum frame size, well above etcd's 1.5 MB object limit.
 const LONGEST: usize = 16 << 20;
 
 pub(super) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: bool) -> Events {
@@ -41,7 +41,7 @@ pub(super) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: b
     events.boxed()
 }
 
-/// Four bytes say how long it is.
+/// Decodes one frame, which starts with a four-byte length.
 fn frame(held: &mut BytesMut) -> Result<Option<Event>, Error> {
     let Some(length) = held.first_chunk().map(|length| u32::from_be_bytes(*length)) else { return Ok(None) };
     let length = usize::try_from(length).ok().filter(|length| *length <= LONGEST);
@@ -97,7 +97,7 @@ mod tests {
 
     use super::*;
 
-    /// Watches of a real cluster: a pod is made and deleted; a bookmark; a version that is too old.
+    /// Captured from a real cluster: a pod's creation and deletion, a bookmark, and a 410 Gone.
     const FRAMES: &[u8] = include_bytes!("../../tests/fixtures/wire/events.pb");
     const LINES: &[u8] = include_bytes!("../../tests/fixtures/wire/events.jsonl");
 

@@ -1,5 +1,5 @@
-//! What is read of a pod's protobuf: the fields that `seen_pod.rs` and `nodes.rs` look at, with their numbers in Kubernetes'
-//! `generated.proto`, which never change.
+//! The protobuf schema of the pod fields that kapr reads. Field numbers come from Kubernetes' `generated.proto` and are
+//! stable.
 
 use super::protobuf::Field;
 use super::protobuf::Kind::{Amount, List, Map, Message, Number, Text, Time, Truth};
@@ -81,7 +81,7 @@ const STATE: &[Field] = &[
     ),
 ];
 
-/// What the API server says instead of an answer.
+/// `metav1.Status`, the body of an error response.
 pub(super) const FAILURE: &[Field] = &[
     Field(2, "status", Text),
     Field(3, "message", Text),

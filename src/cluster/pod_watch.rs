@@ -1,7 +1,7 @@
-//! The pod watch: list in pages, watch from there, and start again whenever that breaks. Never ends by itself.
+//! The pod watch: a paginated list, then a watch from its version, restarted on failure.
 //!
-//! Pods are translated as they arrive, so that a workload of thousands is never held as manifests. kube's own watcher
-//! keeps a page of manifests and hides how long it has been blind; this one says so at once.
+//! Pods are converted as they arrive, so thousands of manifests are never held in memory. Unlike kube's watcher, this
+//! one keeps no page of manifests and reports a disconnection immediately.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,26 +18,25 @@ use super::seen_pod::{Names, SeenPod};
 use super::{ClusterError, Listing, PodChange};
 use crate::core::pod::PodUid;
 
-/// The waits between tries: short at first, because an API server that restarts is back in seconds.
+/// Retry backoff. It starts short, because a restarting API server is back within seconds.
 const FIRST_WAIT: Duration = Duration::from_millis(500);
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
-/// Between the end of a watch and the next one: something that closes every watch at once must not be hammered.
+/// Delay before reopening a watch, to avoid a hot loop if an intermediary closes every watch immediately.
 const REOPEN_WAIT: Duration = Duration::from_millis(100);
 
-/// The server ends a watch after this long, and it is opened again. A connection that stays silent for longer than that is
-/// dead, whatever the network says: this side ends it then.
+/// The watch's `timeoutSeconds`. A connection that stays silent for longer is considered dead and is closed.
 const WATCH_SECONDS: u32 = 280;
 
-/// The server answers the call at once, whenever the first news comes.
+/// Timeout for the response headers, which the server sends before any event.
 const OPENS_WITHIN: Duration = Duration::from_secs(10);
 
-/// After so many watches in a row that ended without having said anything, pods are listed again: something in between
-/// ends them before the news comes through, and lists do come through.
+/// After this many consecutive empty watches, fall back to polling: an intermediary is closing watches before events
+/// arrive.
 const MOST_EMPTY: u32 = 3;
 
 enum State {
-    /// List everything and start from its version.
+    /// List all pods.
     List,
     /// Open a watch from this version.
     Open {
@@ -58,15 +57,15 @@ struct Watch<P> {
     view: View<P>,
     state: State,
     failures: u32,
-    /// Watches in a row that ended early and empty.
+    /// Consecutive watches that ended early without events.
     empty: u32,
     refused_since: Option<Instant>,
-    /// Before the next turn.
+    /// Delay before the next step.
     pause: Option<Duration>,
     ready: VecDeque<PodChange<P>>,
 }
 
-/// Every change of the pods that `selector` matches, beginning with a complete list: `from`, or one of its own.
+/// Watches the pods that match `selector`. The first event is a complete list: `from`, or a new one.
 pub(super) fn watch<P: Send + 'static>(
     api: PodsApi,
     selector: String,
@@ -91,13 +90,13 @@ pub(super) fn watch<P: Send + 'static>(
             watch = watch.turn().await?;
         }
     })
-    // Whoever reads goes on asking after the end.
+    // Consumers poll again after the stream has ended.
     .fuse()
     .boxed()
 }
 
 impl<P: Send + 'static> Watch<P> {
-    /// One round: a page, a connection, an event. `None` when the watch may not go on.
+    /// Advances the state machine by one list, connection or event. `None` once the watch has ended.
     async fn turn(mut self) -> Option<Self> {
         self.state = match std::mem::replace(&mut self.state, State::Over) {
             State::List => self.list().await,
@@ -120,7 +119,7 @@ impl<P: Send + 'static> Watch<P> {
         }
     }
 
-    /// Tells the list and goes on from its version.
+    /// Emits the list and continues from its version.
     fn begin(&mut self, Listing { pods, version }: Listing<P>) -> State {
         (self.failures, self.refused_since) = (0, None);
         self.ready.push_back(PodChange::Connected);
@@ -179,7 +178,7 @@ impl<P: Send + 'static> Watch<P> {
                 remember(&mut version, &bookmark);
                 State::Watching { version, events, opened }
             }
-            // 410 Expired and everything else that the server says inside a watch: begin again with a list.
+            // Any error event, including 410 Expired, requires a relist.
             Some(Ok(Event::Failed(status))) => {
                 if status.code == 410 {
                     return self.expired();
@@ -191,7 +190,7 @@ impl<P: Send + 'static> Watch<P> {
         }
     }
 
-    /// The server's own end of a watch, or a broken connection: goes on from the last version that was seen.
+    /// Resumes from the last seen version after a server timeout or a broken connection.
     fn ended(&mut self, version: String, opened: Instant) -> State {
         if opened.elapsed() < LONGEST_WAIT {
             self.empty += 1;
@@ -205,7 +204,7 @@ impl<P: Send + 'static> Watch<P> {
         self.list_slowly()
     }
 
-    /// The version is too old: begins again with a list.
+    /// Relists after a 410.
     fn expired(&mut self) -> State {
         self.empty += 1;
         if self.empty < MOST_EMPTY {
@@ -215,13 +214,13 @@ impl<P: Send + 'static> Watch<P> {
         self.list_slowly()
     }
 
-    /// Where no watch holds, lists every now and then are the next best thing.
+    /// Falls back to polling when watches keep failing.
     fn list_slowly(&mut self) -> State {
         self.pause = Some(FIRST_WAIT.saturating_mul(1 << self.empty.saturating_sub(MOST_EMPTY).min(2)));
         State::List
     }
 
-    /// Told as blindness until it has held for long enough to be final.
+    /// Reports a 401 or 403 as a disconnection until it outlasts the restart grace period.
     fn refused(&mut self, reason: String, again: State) -> State {
         let since = *self.refused_since.get_or_insert_with(Instant::now);
         if since.elapsed() >= READS_ROLES {
@@ -233,7 +232,7 @@ impl<P: Send + 'static> Watch<P> {
         again
     }
 
-    /// The next turn waits, longer each time; what is ready goes out before.
+    /// Delays the next step with exponential backoff. Queued events are emitted first.
     fn back_off(&mut self) {
         self.pause = Some(FIRST_WAIT.saturating_mul(1 << self.failures.min(4)).min(LONGEST_WAIT));
         self.failures += 1;

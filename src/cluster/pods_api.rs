@@ -1,5 +1,5 @@
-//! The calls on pods, answered with [`SeenPod`]s instead of manifests. The same requests as kube's own `Api<Pod>`; what may be
-//! large is asked for as protobuf, which is a third of the JSON and less work for the server.
+//! Pod requests that return [`SeenPod`]s instead of manifests. The requests match kube's `Api<Pod>`, but potentially
+//! large responses use protobuf, which is a third of the size and cheaper for the server.
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -21,7 +21,7 @@ use super::protobuf::{self, Field, PROTOBUF};
 use super::seen_pod::SeenPod;
 use super::turns::asked_pause;
 
-/// JSON for servers that speak nothing else.
+/// Prefers protobuf, with JSON as the fallback.
 const EITHER: HeaderValue = HeaderValue::from_static("application/vnd.kubernetes.protobuf,application/json");
 
 /// The pods of one namespace, or of all.
@@ -79,7 +79,7 @@ impl PodsApi {
 
     pub(super) async fn watch(&self, params: &WatchParams, version: &str) -> kube::Result<Events> {
         let mut request = named("watch", self.calls.watch(params, version))?;
-        // Since 1.37 each event would be packed by itself, and only the first one unpacked.
+        // Since 1.37 the server would gzip each event separately, and the client decompresses only the first.
         request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         let (parts, body) = self.send(request).await?.into_parts();
         Ok(pod_events::read(body.into_data_stream().boxed(), is_protobuf(&parts.headers)))
@@ -103,7 +103,7 @@ fn is_protobuf(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(PROTOBUF.as_bytes()))
 }
 
-/// An answer that was not looked into yet: reading many pods takes time in which the next page can come.
+/// An undecoded response. Decoding is deferred so that it overlaps with fetching the next page.
 pub(super) struct Unread(Response<Bytes>);
 
 impl Unread {
@@ -117,7 +117,7 @@ impl Unread {
             let text = String::from_utf8_lossy(self.0.body());
             Status::failure(text.trim(), "Failed to parse error data").with_code(self.0.status().as_u16())
         });
-        // Priority and fairness answers with plain text, and says in a header for how long.
+        // API Priority and Fairness responds in plain text, with the delay in `Retry-After`.
         if self.0.status() == StatusCode::TOO_MANY_REQUESTS {
             let seconds = asked_pause(self.0.headers()).as_secs();
             failure.details = serde_json::from_value(json!({"retryAfterSeconds": seconds})).ok();
@@ -129,7 +129,7 @@ impl Unread {
         self.0.body().len()
     }
 
-    /// What stands before the pods: where the list goes on.
+    /// Decodes only the list metadata.
     pub(super) fn head(&self) -> kube::Result<PageMeta> {
         Ok(self.read::<Page<IgnoredAny>>(PAGE)?.metadata)
     }
@@ -149,7 +149,7 @@ impl Unread {
     }
 }
 
-/// The name under which kube's trace shows the call.
+/// Sets the operation name for kube's tracing.
 fn named(
     name: &'static str,
     request: Result<Request<Vec<u8>>, kube::core::request::Error>,

@@ -1,4 +1,4 @@
-//! Who had to leave for whom, from the scheduler's events.
+//! Preemption victims, from the scheduler's events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +45,7 @@ pub(super) async fn preempted(
     Ok(events.items.iter().filter(|event| fits(event)).map(left).collect())
 }
 
-/// The pod that needed the room is the related object, and its UID stands in the message: `Preempted by pod UID on node …`.
+/// Whether one of `by` is the preemptor. It is the related object, and is named in `Preempted by pod UID on node …`.
 fn is_for(event: &Event, by: &BTreeSet<&str>) -> bool {
     let related = event.related.as_ref().and_then(|related| related.uid.as_deref());
     let mut said = event.message.as_deref().unwrap_or_default().split_whitespace();

@@ -1,5 +1,5 @@
-//! Kubernetes' protobuf, read by the same types as its JSON: a table gives the fields their names, and what is not in it is
-//! skipped unread.
+//! A serde deserializer for Kubernetes protobuf, so that the same types decode JSON and protobuf. A schema maps field
+//! numbers to JSON names; other fields are skipped.
 
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -9,40 +9,40 @@ use serde::forward_to_deserialize_any;
 
 /// The media type.
 pub(super) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
-/// Every body begins so.
+/// The prefix of every Kubernetes protobuf body.
 const MAGIC: &[u8] = b"k8s\0";
 
-/// What a field holds.
+/// A field's type.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
     Text,
     Number,
     Truth,
-    /// A `Quantity`, in JSON its text.
+    /// A `Quantity`, decoded as a string.
     Amount,
     Time,
     Message(&'static [Field]),
     List(&'static Self),
-    /// By text.
+    /// A map with string keys.
     Map(&'static Self),
 }
 
-/// A field with its number and the name that it has in JSON.
+/// A field's number, JSON name and type.
 #[derive(Clone, Copy)]
 pub(super) struct Field(pub u32, pub &'static str, pub Kind);
 
-/// An object in the envelope that the API server puts around it.
+/// Decodes an object from its `runtime.Unknown` envelope.
 pub(super) fn read<'de, T: Deserialize<'de>>(body: &'de [u8], fields: &'static [Field]) -> Result<T, Error> {
     T::deserialize(Value { kind: Kind::Message(fields), raw: object(body)?, more: None })
 }
 
-/// An event of a watch: its type, and its object in an envelope.
+/// Splits a watch event into its type and its enveloped object.
 pub(super) fn event(frame: &[u8]) -> Result<(&str, &[u8]), Error> {
     let field = |message, number| find(message, number)?.ok_or_else(cut);
     Ok((field(frame, 1)?.text()?, field(field(frame, 2)?.bytes(), 1)?.bytes()))
 }
 
-/// Whether nothing was cut off.
+/// Whether the body contains a complete object.
 pub(super) fn is_whole(body: &[u8]) -> bool {
     object(body).is_ok()
 }
@@ -75,7 +75,7 @@ impl<'de> Raw<'de> {
         std::str::from_utf8(self.bytes()).map_err(Error::custom)
     }
 
-    /// Go writes what is not set as well, where JSON leaves it out.
+    /// Go encodes unset fields as zero values, whereas JSON omits them.
     const fn is_set(self, kind: Kind) -> bool {
         match (self, kind) {
             (Self::Number(number), _) => number != 0,
@@ -97,7 +97,7 @@ fn take<'de>(rest: &mut &'de [u8], count: u64) -> Result<&'de [u8], Error> {
 }
 
 fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
-    // Nearly all are small.
+    // Fast path for one-byte values.
     if let [byte @ ..0x80, left @ ..] = *rest {
         *rest = left;
         return Ok((*byte).into());
@@ -133,7 +133,7 @@ fn next<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Error> {
     Ok(Some((u32::try_from(head >> 3).map_err(Error::custom)?, value)))
 }
 
-/// The value with this number in a small message.
+/// Finds a field by number, with a linear scan.
 fn find(message: &[u8], wanted: u32) -> Result<Option<Raw<'_>>, Error> {
     let (mut rest, mut found) = (message, None);
     while let Some((number, value)) = next(&mut rest)? {
@@ -153,11 +153,11 @@ fn time(message: &[u8]) -> Result<Timestamp, Error> {
     Timestamp::new(number(1)?, nanos).map_err(Error::custom)
 }
 
-/// What was sent for a field.
+/// A field's encoded value.
 struct Value<'a, 'de> {
     kind: Kind,
     raw: Raw<'de>,
-    /// Where a list goes on. Go writes what belongs to one field together.
+    /// The remaining elements of a repeated field. Go encodes them contiguously.
     more: Option<More<'a, 'de>>,
 }
 
@@ -200,7 +200,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         }
     }
 
-    /// Thousands of times need no way through a text.
+    /// Decodes a timestamp as seconds, which avoids formatting and parsing thousands of strings.
     fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.kind {
             Kind::Time => visitor.visit_i64(time(self.raw.bytes())?.as_second()),
@@ -243,7 +243,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
 struct Message<'de> {
     fields: &'static [Field],
     rest: &'de [u8],
-    /// The value of the field whose name was asked for last.
+    /// The field whose key was returned last.
     next: Option<(Field, Raw<'de>)>,
 }
 
@@ -264,7 +264,7 @@ impl<'de> MapAccess<'de> for Message<'de> {
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
         let (Field(number, _, kind), raw) = self.next.take().ok_or_else(cut)?;
         let value = seed.deserialize(Value { kind, raw, more: Some(More { number, rest: &mut self.rest }) })?;
-        // Whoever is not interested in a list has not read on.
+        // Skip the remaining elements of a repeated field that the visitor ignored.
         let mut more = More { number, rest: &mut self.rest };
         while more.next()?.is_some() {}
         Ok(value)
@@ -276,7 +276,7 @@ struct Many<'a, 'de> {
     kind: Kind,
     first: Option<Raw<'de>>,
     more: Option<More<'a, 'de>>,
-    /// Of the key that was read last.
+    /// The value for the last map key.
     value: Raw<'de>,
 }
 
@@ -324,7 +324,7 @@ mod tests {
     use crate::cluster::seen_pod::Names;
     use crate::cluster::translate::pod_view;
 
-    /// The same two pods of a real cluster: one that restarts, with a sidecar, and one that finds no node.
+    /// Two pods from a real cluster in both encodings: a restarting pod with a sidecar, and an unschedulable one.
     const PODS: &[u8] = include_bytes!("../../tests/fixtures/wire/pods.pb");
     const AS_JSON: &[u8] = include_bytes!("../../tests/fixtures/wire/pods.json");
 

@@ -1,6 +1,5 @@
-//! Which proxy leads to the API server. kube 5.0 compares `NO_PROXY` with the proxy's own address and refuses a
-//! trailing comma, so this choice is ours. Follows Go's rules, which
-//! kubectl follows. May not: read the environment.
+//! Proxy selection for the API server, following Go's rules as kubectl does. kube 5.0 cannot be used for this: it
+//! matches `NO_PROXY` against the proxy's address and rejects a trailing comma.
 
 use std::net::IpAddr;
 
@@ -35,13 +34,13 @@ pub fn choose(
     parse(proxy, "HTTPS_PROXY").map(Some)
 }
 
-/// Adds the `http://` that people leave out and keeps only what kube can speak.
+/// Parses a proxy URL. Defaults to `http://` and rejects unsupported schemes.
 fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
     let proxy = proxy.trim();
     let refuse = || ConnectError::Proxy { origin, proxy: without_credentials(proxy) };
     let with_scheme = match proxy.split_once("://") {
         None => format!("http://{proxy}"),
-        // Name resolution by the proxy is what hyper-util's SOCKS connector does in any case.
+        // hyper-util's SOCKS connector always resolves names through the proxy.
         Some(("socks5h", rest)) => format!("socks5://{rest}"),
         Some(_) => proxy.to_owned(),
     };
@@ -50,13 +49,13 @@ fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
     if known && uri.host().is_some_and(|host| !host.is_empty()) { Ok(uri) } else { Err(refuse()) }
 }
 
-/// A proxy or server address as it may be shown: no user, no password.
+/// Removes the user and password from a URL, for display.
 pub(super) fn without_credentials(address: &str) -> String {
     let (scheme, rest) = address.split_once("://").map_or((None, address), |(scheme, rest)| (Some(scheme), rest));
     let end = rest.find(['/', '?']).unwrap_or(rest.len());
     let (authority, path) = rest.split_at(end);
     let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
-    // A password with a slash in it: the text is no address, and what stands before the last @ may be secret.
+    // A password may contain a slash, so anything before the last @ may be secret.
     let (host, path) = match path.rsplit_once('@') {
         Some((_, after)) if !authority.contains('@') => (after, ""),
         _ => (host, path),
@@ -82,8 +81,8 @@ fn is_local(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// Whether a `NO_PROXY` list matches the host. Takes Go's forms (`*`, address, CIDR, `.suffix`, `*.suffix`, name with
-/// its subdomains, each with an optional port) and skips what it cannot read: a typo there must not stop the work.
+/// Whether a `NO_PROXY` list matches the host. Accepts Go's forms (`*`, IP, CIDR, `.suffix`, `*.suffix`, and a domain
+/// with its subdomains, each with an optional port). Invalid entries are ignored.
 fn excludes(list: &str, host: &str, port: u16) -> bool {
     let host = bare(host).to_ascii_lowercase();
     let address = host.parse::<IpAddr>().ok();
@@ -118,7 +117,7 @@ fn split_port(entry: &str) -> (&str, Option<u16>) {
     }
 }
 
-/// `.corp` and `*.corp` match subdomains only, `corp` itself too.
+/// `.corp` and `*.corp` match only subdomains; `corp` also matches itself.
 fn matches_name(name: &str, host: &str) -> bool {
     let name = name.trim_end_matches('.');
     let below = |suffix: &str| {

@@ -1,4 +1,4 @@
-//! What the `ResourceQuota`s of a namespace leave. What may not be read is not there.
+//! The limits and usage of a namespace's `ResourceQuota`s.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Key, Resources};
 use crate::core::room::QuotaRoom;
 
-/// The quotas that count every pod that runs on and asks for anything. One with another scope is left to the dry run.
+/// The quotas that apply to all long-running pods with requests; empty if unreadable. Quotas with other scopes are left
+/// to the server dry run.
 pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaRoom> {
     let api = Api::<ResourceQuota>::namespaced(client.clone(), namespace);
     let Ok(found) = api.list(&ListParams::default()).await else { return Vec::new() };
@@ -28,7 +29,7 @@ pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaRoom> {
     quotas.collect()
 }
 
-/// `cpu` and `memory` are other names for the requests.
+/// `cpu` and `memory` are aliases for `requests.cpu` and `requests.memory`.
 fn counted(list: &BTreeMap<String, Quantity>) -> Resources {
     let mut out = Resources::default();
     let names = |key: Key| [Some(key.path()), key.path().strip_prefix("requests.")];

@@ -1,5 +1,4 @@
-//! HTTP to what runs in the cluster: through the API server's service proxy, or a port-forward to a pod. Says nothing
-//! about what is asked there.
+//! HTTP access to in-cluster Services, through the API server's service proxy or a port-forward.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +15,11 @@ use super::ClusterError;
 use super::connect::Connection;
 use super::explain::explain;
 
-/// The head of an answer, and its body as it comes.
+/// A response with a streaming body.
 pub struct Reached {
     pub status: u16,
     pub content_type: String,
-    /// An error is a connection that ended inside the body, in words.
+    /// An error describes a connection that broke mid-body.
     pub body: BoxStream<'static, Result<Bytes, String>>,
 }
 
@@ -28,11 +27,11 @@ pub struct Reached {
 pub enum ReachError {
     Unreachable(String),
     Forbidden(String),
-    /// The Service, its port or a pod behind it is not there.
+    /// The Service, its port or a backing pod does not exist.
     NotThere(String),
 }
 
-/// What discovery needs to know of a Service.
+/// The fields of a Service that discovery uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServiceFound {
     pub namespace: String,
@@ -42,11 +41,11 @@ pub struct ServiceFound {
     pub ports: Vec<(String, u16)>,
 }
 
-/// The ways into the cluster.
+/// A client for in-cluster Services.
 #[derive(Clone)]
 pub struct Reach {
     client: kube::Client,
-    /// Without the deadline and the retries of reads: a port-forward is a connection that stays.
+    /// For port-forwards, which are long-lived: no deadline or retries.
     streaming: kube::Client,
 }
 
@@ -55,14 +54,14 @@ impl Reach {
         Self { client: connection.write.clone(), streaming: connection.watch.clone() }
     }
 
-    /// Sends a request whose path is already that of the proxy. The API server removes `Authorization`.
+    /// Sends a request whose path already targets the service proxy. The API server strips `Authorization`.
     pub async fn through_proxy(&self, request: http::Request<Vec<u8>>) -> Result<Reached, ReachError> {
         let request = request.map(kube::client::Body::from);
         let response = self.client.send(request).await.map_err(|error| reach_error(&error))?;
         Ok(reached(response))
     }
 
-    /// Sends a request to a running pod behind the Service.
+    /// Sends a request through a port-forward to one of the Service's running pods.
     pub async fn through_pod(
         &self,
         namespace: &str,
@@ -80,7 +79,7 @@ impl Reach {
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         let driving = tokio::spawn(async move {
-            // How it ends is seen by who reads the body.
+            // Connection errors surface when the body is read.
             let _ = connection.await;
             drop(forward);
         });
@@ -100,7 +99,7 @@ impl Reach {
         Ok(listed.items.into_iter().map(found).collect())
     }
 
-    /// A running pod of the Service, and the number of its port.
+    /// Resolves a Service port to a running pod and its target port.
     async fn behind(&self, namespace: &str, name: &str, port: Option<&str>) -> Result<(String, u16), ReachError> {
         let api = Api::<Service>::namespaced(self.client.clone(), namespace);
         let service = api.get_opt(name).await.map_err(|error| reach_error(&error))?;

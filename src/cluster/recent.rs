@@ -1,4 +1,4 @@
-//! Answers that do for the next one who asks, for a moment.
+//! A TTL cache that coalesces concurrent loads of the same key.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-/// So long most answers do for the next one who asks.
+/// The TTL of most entries.
 pub const A_MOMENT: Duration = Duration::from_secs(10);
 
-/// So long the answer to the same question of somebody else is waited for.
+/// Maximum wait for another caller's load of the same key.
 const SAME_QUESTION: Duration = Duration::from_secs(2);
 
-/// An answer, and until when it does. Who finds it locked waits for the answer to the same question.
+/// A value and its expiry time. Locked while the value is loading.
 type Place<A> = Arc<tokio::sync::Mutex<Option<(Instant, A)>>>;
 
 pub struct Recent<Q, A>(Mutex<BTreeMap<Q, Place<A>>>);
@@ -24,7 +24,7 @@ impl<Q, A> Default for Recent<Q, A> {
 }
 
 impl<Q: Ord, A> Recent<Q, A> {
-    /// The answer that another one was given just now, or one of its own. `copy`: `None` for what is not told to others.
+    /// Returns the cached value, or loads it. `copy` returns `None` for a value that must not be cached.
     pub async fn ask<E>(
         &self,
         question: Q,
@@ -33,7 +33,7 @@ impl<Q: Ord, A> Recent<Q, A> {
         ask: impl Future<Output = Result<A, E>>,
     ) -> Result<A, E> {
         let place = self.place(question);
-        // A server that is silent to one is so to all: they do not wait one after the other.
+        // If the server hangs, callers must not time out one after another.
         let Ok(mut kept) = timeout(SAME_QUESTION, place.lock()).await else { return ask.await };
         if let Some(answer) = kept.as_ref().filter(|kept| is_fresh(kept)).and_then(|(_, answer)| copy(answer)) {
             return Ok(answer);

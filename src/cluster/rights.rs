@@ -1,5 +1,5 @@
-//! Which rights kapr needs and why, which of them the user lacks, and the RBAC objects that would grant them.
-//! May not: decide whether a missing right stops a command.
+//! The RBAC permissions that kapr needs, access reviews for them, and manifests that grant them. Callers decide whether
+//! a missing permission is fatal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,8 +13,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::explain::Failure;
 
-/// What a right is for. Each has its own `ClusterRole` in `docs/rbac.yaml`, because their reach differs: evicting can
-/// delete any pod of the namespace, persisting can change any object of the cluster.
+/// The feature that needs a permission. Each has its own `ClusterRole` in `docs/rbac.yaml`, because their risks differ:
+/// eviction can delete any pod in the namespace, and persistence can mutate any object in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// `rollout`, `plan`, `status`, `resume`, `rollback`, `abort`, `history`.
@@ -31,7 +31,7 @@ pub enum Purpose {
     VerifyStartup,
 }
 
-/// One verb on one resource, in RBAC's words.
+/// One RBAC verb on one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Right {
     pub purpose: Purpose,
@@ -41,11 +41,11 @@ pub struct Right {
     /// Empty for the resource itself.
     pub subresource: &'static str,
     pub verb: &'static str,
-    /// Whether a Role of the namespace can grant it.
+    /// Whether a namespaced Role can grant it.
     pub namespaced: bool,
-    /// Whether the purpose fails without it; otherwise less is known or less is offered.
+    /// Whether the feature fails without it. Otherwise the feature degrades.
     pub required: bool,
-    /// What kapr does with it.
+    /// What kapr uses it for.
     pub why: &'static str,
 }
 
@@ -73,7 +73,7 @@ impl fmt::Display for Right {
     }
 }
 
-/// One line of the table below: verbs on one resource for one reason.
+/// A row of the tables below: verbs on one resource, with one reason.
 struct Need {
     group: &'static str,
     resource: &'static str,
@@ -251,7 +251,7 @@ const VERIFY_STARTUP: &[Need] = &[
     need(("", "persistentvolumeclaims", ""), &["get"], "check that a trial pod mounts no exclusive volume"),
 ];
 
-/// The rights of a purpose, one per verb, in the order in which a run uses them.
+/// A feature's permissions, one per verb, in order of use.
 pub fn rights_for(purpose: Purpose) -> Vec<Right> {
     let needs = match purpose {
         Purpose::Rollout => ROLLOUT,
@@ -278,11 +278,11 @@ pub fn rights_for(purpose: Purpose) -> Vec<Right> {
         .collect()
 }
 
-/// So many questions are on their way at once: enough to hide the latency, few enough not to be throttled.
+/// Concurrent access reviews: enough to hide latency, few enough to avoid throttling.
 const QUESTIONS_AT_ONCE: usize = 10;
 
-/// Those of `rights` that the user lacks, in the order given. Asks the server once for each, with the subresource in
-/// its own field: without that `patch pods/resize` is read as a pod named "resize" and an admin is told yes.
+/// The permissions that the user lacks, in input order, from one `SelfSubjectAccessReview` each. The subresource needs
+/// its own field: otherwise `pods/resize` is read as a pod named "resize", which the admin role may patch.
 pub async fn missing_rights(client: &kube::Client, namespace: &str, rights: &[Right]) -> Result<Vec<Right>, Failure> {
     let reviews: Api<SelfSubjectAccessReview> = Api::all(client.clone());
     let ask = |right: Right| {
@@ -315,7 +315,7 @@ fn question(right: &Right, namespace: &str) -> SelfSubjectAccessReview {
     SelfSubjectAccessReview { spec, ..SelfSubjectAccessReview::default() }
 }
 
-/// Whom the server takes us for, impersonation included: the name an RBAC binding needs.
+/// The user name as the server sees it, after impersonation. RBAC bindings need this name.
 pub async fn user_name(client: &kube::Client) -> Result<String, Failure> {
     let reviews: Api<SelfSubjectReview> = Api::all(client.clone());
     let answer = reviews.create(&PostParams::default(), &SelfSubjectReview::default()).await;
@@ -324,10 +324,10 @@ pub async fn user_name(client: &kube::Client) -> Result<String, Failure> {
     Ok(info.and_then(|info| info.username).unwrap_or_else(|| "system:anonymous".to_owned()))
 }
 
-/// The RBAC objects that give exactly these rights to `user` (a name as the server knows it) in `namespace`: a Role and
-/// its binding, and the same for the whole cluster for what is not in a namespace.
+/// Manifests that grant exactly these permissions to `user`: a Role and binding in `namespace`, and a `ClusterRole` and
+/// binding for cluster-wide permissions.
 ///
-/// The objects are named after their content, so that applying a second grant does not take the first away.
+/// Names are content hashes, so applying a second grant does not replace the first.
 pub fn grant_yaml(rights: &[Right], namespace: &str, user: &str) -> String {
     let (inside, outside): (Vec<Right>, Vec<Right>) = rights.iter().copied().partition(|right| right.namespaced);
     let mut documents = Vec::new();
@@ -344,7 +344,7 @@ pub fn grant_yaml(rights: &[Right], namespace: &str, user: &str) -> String {
     documents.join("---\n")
 }
 
-/// `docs/rbac.yaml`: every right kapr can use, as roles to bind.
+/// Generates `docs/rbac.yaml`, with one role per feature.
 pub fn reference_yaml() -> String {
     let rollout = rights_for(Purpose::Rollout);
     let (inside, outside): (Vec<Right>, Vec<Right>) = rollout.into_iter().partition(|right| right.namespaced);
@@ -389,10 +389,10 @@ fn role(kind: &str, name: &str, namespace: Option<&str>, rights: &[Right]) -> St
     format!("{}rules:\n{}", head(kind, name, namespace), rules(rights))
 }
 
-/// The order in which rules name verbs.
+/// The order of verbs in a rule.
 const ORDER: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
 
-/// Rules with one line per resource, resources with the same verbs together.
+/// Formats RBAC rules, grouping resources that have the same verbs.
 fn rules(rights: &[Right]) -> String {
     let mut verbs: BTreeMap<(&str, String), BTreeSet<usize>> = BTreeMap::new();
     for right in rights {
@@ -418,7 +418,7 @@ fn binding(kind: &str, name: &str, namespace: Option<&str>, user: &str) -> Strin
         Some((namespace, account)) => {
             format!("- kind: ServiceAccount\n  name: {account}\n  namespace: {namespace}\n")
         }
-        // A JSON string is a YAML string whatever the name holds.
+        // JSON quoting yields a valid YAML string for any name.
         None => {
             format!("- apiGroup: rbac.authorization.k8s.io\n  kind: User\n  name: {}\n", serde_json::Value::from(user))
         }

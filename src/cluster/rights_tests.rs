@@ -1,4 +1,4 @@
-//! The rights are a list, asked for one by one and granted as YAML.
+//! The permission tables, access reviews and generated RBAC manifests.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Horizontal autoscalers of a workload, as far as they hold use against requests.
+//! A workload's `HorizontalPodAutoscaler`s that have utilization targets.
 
 use k8s_openapi::api::autoscaling::v2::{
     HorizontalPodAutoscaler, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus,
@@ -38,7 +38,7 @@ fn scaler(hpa: HorizontalPodAutoscaler) -> Scaler {
     }
 }
 
-/// A target that is a share of a request; others do not move with it.
+/// Converts a utilization target. Other target types do not depend on requests.
 fn share(metric: &MetricSpec, now: &[MetricStatus]) -> Option<Share> {
     let (name, container, target) = match (&metric.resource, &metric.container_resource) {
         (Some(pod), _) => (&pod.name, None, &pod.target),

@@ -1,5 +1,5 @@
-//! What is read of a pod, as JSON or by `pod_fields.rs`: only the fields that the core may know of, so that a page of five hundred pods is never
-//! held as five hundred manifests. What a field means is said in `translate.rs`.
+//! The pod fields that kapr decodes from JSON or protobuf. Decoding only these keeps a page of 500 pods small.
+//! `translate.rs` converts them to core types.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use crate::core::pod::Fractions;
 use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Amounts, Resources};
 
-/// A pod as it came over the wire.
+/// A partially decoded pod.
 #[derive(Clone, Debug, Deserialize)]
 pub struct SeenPod {
     #[serde(default)]
@@ -95,7 +95,7 @@ pub(super) struct Container {
 }
 
 impl Container {
-    /// Of an init container: whether it goes on beside the others.
+    /// Whether this init container is a native sidecar.
     pub(super) fn is_sidecar(&self) -> bool {
         self.restart_policy.as_deref() == Some("Always")
     }
@@ -186,12 +186,12 @@ pub(super) struct Block {
     limits: Option<Quantities>,
 }
 
-/// A value that does not parse cannot come from an API server; it is treated as absent rather than guessed.
+/// CPU and memory quantities. An API server never sends an unparsable one, so such a value is treated as absent.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Quantities {
     #[serde(default, deserialize_with = "cpu")]
     cpu: Option<Millicores>,
-    /// With whether a fraction of a byte was left off.
+    /// The value, and whether a fractional byte was dropped.
     #[serde(default, deserialize_with = "memory")]
     memory: Option<(Bytes, bool)>,
 }
@@ -206,7 +206,7 @@ fn memory<'de, D: Deserializer<'de>>(from: D) -> Result<Option<(Bytes, bool)>, D
     Ok(text.and_then(|text| Bytes::parse_whole(&text).ok()))
 }
 
-/// As text in JSON, as seconds in protobuf.
+/// Decodes a timestamp: a string in JSON, seconds in protobuf.
 fn time<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
     if from.is_human_readable() {
         return Option::deserialize(from);
@@ -222,7 +222,7 @@ impl Quantities {
 }
 
 impl Block {
-    /// Requests and limits of cpu and memory; other resources are not ours to see.
+    /// The CPU and memory requests and limits. Other resources are ignored.
     pub(super) fn resources(&self) -> Resources {
         let amounts = |side: &Option<Quantities>| side.as_ref().map(Quantities::amounts).unwrap_or_default();
         Resources { requests: amounts(&self.requests), limits: amounts(&self.limits) }
@@ -234,7 +234,7 @@ impl Block {
     }
 }
 
-/// Words that thousands of pods have in common (nodes, owners, hashes, container names), each held once.
+/// Interns strings that thousands of pods share: node names, owners, hashes and container names.
 #[derive(Clone, Debug, Default)]
 pub struct Names(Arc<Mutex<BTreeSet<Arc<str>>>>);
 

@@ -1,5 +1,5 @@
-//! What is read of a workload, whatever its kind. kube's own types have a hundred more for what a pod may have, and each would make
-//! the program larger and slower to build.
+//! The workload fields that kapr decodes, for all kinds. The full k8s-openapi types would increase binary size and
+//! build time.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::api::{ApiResource, GroupVersionKind};
@@ -10,20 +10,20 @@ use serde::Deserialize;
 use super::seen_pod;
 use crate::core::workload::WorkloadKind;
 
-/// A Rollout has a status of its own.
+/// Generic over the status, which differs for an Argo Rollout.
 pub(super) type SeenWorkload<S = Status> = Object<Spec, S>;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Spec {
     pub replicas: Option<i32>,
-    /// What a Job has instead.
+    /// A Job's equivalent of `replicas`.
     pub parallelism: Option<i32>,
     pub selector: Option<LabelSelector>,
     pub template: Option<Template>,
     pub paused: Option<bool>,
     pub update_strategy: Option<UpdateStrategy>,
-    /// The workload whose template a Rollout takes instead of one of its own.
+    /// The workload whose template an Argo Rollout uses.
     pub workload_ref: Option<Referent>,
 }
 

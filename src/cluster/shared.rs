@@ -1,5 +1,5 @@
-//! Answers that hold for every workload: the rights, quotas and autoscalers of a cluster. A fleet asks for each once in a
-//! while, and not for each of its workloads.
+//! Rules for caching responses that are the same for every workload of a fleet, such as access reviews, quotas and
+//! autoscalers.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::recent::A_MOMENT;
 
 const RIGHTS: &str = "/selfsubjectaccessreviews";
 
-/// Parts of the paths of what is no workload's own.
+/// Path fragments of resources that are not specific to a workload.
 const OF_ALL: &[&str] = &[
     RIGHTS,
     "/horizontalpodautoscalers",
@@ -22,29 +22,29 @@ const OF_ALL: &[&str] = &[
     "/api/v1/nodes/",
     "/cluster-autoscaler-status",
 ];
-/// Lists, but not the single objects behind them.
+/// Paths that are cached as lists only, not per object.
 const LISTS: &[&str] = &[
     "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies",
     "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings",
 ];
 
-/// What is asked; `None`: it is about one workload.
+/// The cache key, or `None` if the request is not cacheable.
 pub(super) fn question(request: &Request<Body>) -> Option<String> {
     let path = request.uri().path();
     if !LISTS.contains(&path) && !OF_ALL.iter().any(|part| path.contains(part)) {
         return None;
     }
-    // What the question is may be in its body, which is there already.
+    // The body is part of the key. It is already buffered.
     let body = request.body().try_clone()?.collect().now_or_never()?.ok()?.to_bytes();
     Some(format!("{} {} {}", request.method(), request.uri(), String::from_utf8_lossy(&body)))
 }
 
-/// Rights are many questions, and one that is taken away shows in the call that needs it.
+/// Access reviews have a long TTL: they are numerous, and a revoked permission fails the request that needs it anyway.
 pub(super) fn holds_for(request: &Request<Body>) -> Duration {
     if request.uri().path().contains(RIGHTS) { Duration::from_mins(10) } else { A_MOMENT }
 }
 
-/// What may be told to others: also that something is not there, or may not be read.
+/// Clones a cacheable response: a success, a 404 or a 403.
 pub(super) fn copy(answer: &Response<Body>) -> Option<Response<Body>> {
     if !answer.status().is_success() && !matches!(answer.status(), StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
         return None;

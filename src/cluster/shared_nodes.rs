@@ -1,4 +1,4 @@
-//! All nodes and all pods on them, listed and watched once for a fleet that would otherwise ask about each node again and again.
+//! An informer for all nodes and their pods, which saves a fleet from reading each node repeatedly.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -19,19 +19,19 @@ use super::watched::Watched;
 use super::{PodChange, pod_watch};
 use crate::core::room::{Detail, NodeRoom, Tenant};
 
-/// Nodes in one page: with the names of its images, each has about 10 kB.
+/// Page size of the node list. A node is about 10 kB, including its image list.
 const PAGE: u32 = 100;
 
 pub(super) struct SharedNodes {
     client: Client,
     workloads: usize,
-    /// `None`: the server does not say.
+    /// The number of nodes. `None` if the server does not report it.
     count: OnceCell<Option<usize>>,
     nodes: OnceLock<Watched<NodeRoom>>,
     pods: OnceLock<Watched<Placed>>,
 }
 
-/// A pod with its node; `None`: it takes no room on any.
+/// A pod and its node. `None` if it uses no node capacity.
 type Placed = Option<Arc<(Arc<str>, Tenant)>>;
 
 impl SharedNodes {
@@ -39,12 +39,12 @@ impl SharedNodes {
         Self { client, workloads, count: OnceCell::new(), nodes: OnceLock::new(), pods: OnceLock::new() }
     }
 
-    /// Those of these nodes that are known. `None`: each is to be asked for.
+    /// The cached capacity of the named nodes. `None` means that the caller must read them from the server.
     pub(super) async fn rooms(&self, names: &[Arc<str>], detail: Detail) -> Option<BTreeMap<Arc<str>, NodeRoom>> {
         if names.is_empty() || detail == Detail::WhoLeaves {
             return None;
         }
-        // A few small workloads are no reason to read a large cluster.
+        // A few small workloads do not justify listing a large cluster.
         let count = (*self.count.get_or_init(|| self.count()).await)?;
         if self.workloads * names.len() < count && self.nodes.get().is_none() {
             return None;

@@ -1,5 +1,5 @@
-//! The pods of a namespace, listed and watched once for many workloads: for each list by labels the API server looks through all of
-//! them.
+//! An informer for the pods of a namespace, shared by a fleet. Without it, each workload's list by label would make the
+//! API server scan the whole namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use crate::core::pod::{PodUid, PodView};
 
 pub(super) struct SharedPods {
     seen: watch::Sender<Seen>,
-    /// Ends with this.
+    /// The watch task, aborted on drop.
     _reading: JoinSet<()>,
 }
 
-/// A pod with its labels in one text: `app=web,tier=front`.
+/// A pod with its labels joined as `app=web,tier=front`.
 #[derive(Clone)]
 struct Labelled {
     labels: Arc<str>,
@@ -40,14 +40,14 @@ impl Labelled {
 #[derive(Default)]
 struct Seen {
     pods: BTreeMap<PodUid, Labelled>,
-    /// The pods that have the same labels: a selector is tried once for all of them.
+    /// Pods indexed by label set, so that a selector is evaluated once per set.
     alike: BTreeMap<Arc<str>, BTreeSet<PodUid>>,
     is_listed: bool,
     is_blind: bool,
     readers: Vec<Reader>,
 }
 
-/// Who wants to hear of the pods that a selector picks.
+/// A subscriber to the pods that match a selector.
 struct Reader {
     selector: String,
     tell: mpsc::UnboundedSender<PodChange>,
@@ -66,7 +66,7 @@ impl SharedPods {
         Self { seen, _reading: reading }
     }
 
-    /// The pods that a selector picks; `None`: this cannot be told here, or not at the moment.
+    /// The cached pods that match a selector. `None` if the selector is unsupported or the watch is disconnected.
     pub(super) async fn pods(&self, selector: &str) -> Option<Vec<PodView>> {
         if !is_plain(selector) {
             return None;
@@ -76,7 +76,8 @@ impl SharedPods {
         (!seen.is_blind).then(|| seen.picked(selector))
     }
 
-    /// The same pods and what becomes of them; `None` as above. `listed`: as they were just now, which may be newer.
+    /// Subscribes to the same pods; `None` as for [`Self::pods`]. `listed` is the caller's list, which may be newer
+    /// than the cache.
     pub(super) fn watch(&self, selector: &str, listed: &[PodView]) -> Option<BoxStream<'static, PodChange>> {
         let (tell, mut changes) = mpsc::unbounded_channel();
         let is_told = self.seen.send_if_modified(|seen| {
@@ -106,7 +107,7 @@ impl Seen {
         uids.into_iter().map(|uid| self.pods[uid].pod.clone()).collect()
     }
 
-    /// Files a pod under its labels, which are then held once.
+    /// Adds a pod to the label index and interns its labels.
     fn file(&mut self, one: Labelled) -> (PodUid, Labelled) {
         let alike = self.alike.entry(one.labels);
         let labels = Arc::clone(alike.key());
@@ -171,7 +172,7 @@ impl Seen {
     }
 }
 
-/// Whether a selector only names labels with their values, as nearly all do.
+/// Whether a selector has only equality requirements, as nearly all do.
 fn is_plain(selector: &str) -> bool {
     selector.split(',').all(|wanted| wanted.contains('=') && !wanted.contains(['!', ' ']))
 }
@@ -201,7 +202,7 @@ mod tests {
         changes.into_iter().for_each(|change| shared.seen.send_modify(|seen| seen.note(change)));
     }
 
-    /// What a reader was told since it was asked last, in short.
+    /// Drains and abbreviates a subscriber's pending events.
     fn told(changes: &mut BoxStream<'static, PodChange>) -> Vec<String> {
         std::iter::from_fn(|| changes.next().now_or_never().flatten()).map(short).collect()
     }
@@ -228,11 +229,11 @@ mod tests {
             (told(&mut web), told(&mut one)),
             (vec!["connected".into(), "a".into()], vec!["connected".into(), "a".into()])
         );
-        // What a run has listed itself may be newer.
+        // A run's own list may be newer than the cache.
         let mut later = shared.watch("app=web", &[pod("a", "").pod]).unwrap();
         assert_eq!(told(&mut later), ["connected", "a", "+a"]);
         assert!(shared.watch("app=web", &[pod("deleted", "").pod]).is_none());
-        // A pod that somebody else labels belongs to somebody else.
+        // A relabeled pod is reported as deleted to selectors that no longer match.
         note(&shared, [PodChange::Seen(pod("a", "app=web,hash=2")), PodChange::Seen(pod("b", "app=db,x=y"))]);
         assert_eq!((told(&mut web), told(&mut one)), (vec!["+a".to_owned()], vec!["-a".to_owned()]));
         note(&shared, [PodChange::Deleted(PodUid::new("a")), PodChange::Deleted(PodUid::new("b"))]);

@@ -1,4 +1,4 @@
-//! The Deployments of a namespace and their ReplicaSets, listed and watched once for many workloads.
+//! Informers for the Deployments and ReplicaSets of a namespace, shared by a fleet.
 
 use kube::Client;
 use kube::runtime::watcher::Config;
@@ -22,7 +22,7 @@ impl SharedWorkloads {
         }
     }
 
-    /// A Deployment; `None`: it is not there, or this cannot be told at the moment.
+    /// A cached Deployment. `None` if it does not exist or the cache is not synced.
     pub(super) async fn deployment(&self, name: &str) -> Option<WorkloadView> {
         let view = self.deployments.all(|view| view.reference.name == name).await?.pop()?;
         let sets = self.sets.all(|set| set.owner == view.uid).await?;

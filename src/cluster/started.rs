@@ -1,4 +1,4 @@
-//! What a pod's containers were started with: the manifest of a pod, and the `ConfigMap`s that it names. Secrets are never read.
+//! A pod's manifest and the `ConfigMap`s it references, for runtime detection. Secrets are never read.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use serde_json::{Value, json};
 
 use super::ClusterError;
 
-/// The pod as the API server writes it; `None`: it is gone.
+/// The pod as JSON. `None` if it does not exist.
 pub async fn pod(client: &Client, namespace: &str, name: &str) -> Result<Option<Value>, ClusterError> {
-    // Not typed: an error of the reader would cite the environment.
+    // Untyped, because a deserialization error could quote environment variables.
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
     let found = api.get_opt(name).await.map_err(|error| ClusterError::of(format!("cannot read pod {name}"), &error))?;
     Ok(found.map(|found| json!(found)))
 }
 
-/// The texts of a `ConfigMap`; `None`: there is none of that name. `Some(None)`: it could not be read.
+/// A `ConfigMap`'s data. `None` if it does not exist; `Some(None)` if it is unreadable.
 pub async fn config_map(client: &Client, namespace: &str, name: &str) -> Option<Option<BTreeMap<String, String>>> {
     match Api::<ConfigMap>::namespaced(client.clone(), namespace).get_opt(name).await {
         Ok(found) => found.map(|found| Some(found.data.unwrap_or_default())),

@@ -1,8 +1,7 @@
-//! From the chosen kubeconfig entries and the flags to a [`kube::Config`].
+//! Resolution of kubeconfig entries and flags into a [`kube::Config`].
 //!
-//! The `Config` is filled field by field: `Config::from_custom_kubeconfig` parses `NO_PROXY` on its way and fails on
-//! a trailing comma, and `Config::infer` falls back to the pod's service account without saying so.
-//! May not: make clients.
+//! The `Config` is built field by field: `Config::from_custom_kubeconfig` fails on a trailing comma in `NO_PROXY`, and
+//! `Config::infer` silently falls back to the pod's service account.
 
 use std::path::Path;
 
@@ -14,7 +13,7 @@ use super::connect::{ConnectError, ConnectOptions};
 use super::environment::Environment;
 use super::{explain, identity, kubeconfig, proxy, trust};
 
-/// Everything about the server and us that is known before the first call.
+/// The resolved server and user.
 #[derive(Debug)]
 pub struct Target {
     pub config: kube::Config,
@@ -24,14 +23,14 @@ pub struct Target {
     pub server_url: String,
     /// Without credentials.
     pub proxy: Option<String>,
-    /// Whom the log-in is for, as a message names it: `user "ann"`.
+    /// The credential owner as named in errors: `user "ann"`.
     pub login: String,
     /// The user for headers and records: `ann`, `ann as bob`.
     pub user: String,
 }
 
-/// Works out the target. The pod's service account is used only when there is no kubeconfig at all and no flag names
-/// a cluster.
+/// Resolves the configuration. The in-cluster service account is used only if there is no kubeconfig and no flag
+/// selects a cluster.
 pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<Target, ConnectError> {
     let loaded = kubeconfig::load(options, environment)?;
     let names_nothing = options.server.is_none() && options.cluster.is_none() && options.context.is_none();
@@ -75,7 +74,7 @@ pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<Ta
     })
 }
 
-/// How the server proves who it is.
+/// Configures server certificate verification.
 fn secure(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> Result<(), ConnectError> {
     let insecure = cluster.insecure_skip_tls_verify.unwrap_or(false);
     let both = |one, other| ConnectError::Both { owner: owner.to_owned(), one, other };
@@ -122,8 +121,8 @@ fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<Tar
     })
 }
 
-/// What holds for every config: no hidden retry (it turns a refusal into silence; `link` retries where that is right)
-/// and a connect limit that is not longer than the call's.
+/// Applies common settings. kube's own retry is disabled because it hides rejections; the middleware retries instead.
+/// The connect timeout is capped at the request timeout.
 fn finish(config: &mut kube::Config, options: &ConnectOptions) {
     if let Some(namespace) = &options.namespace {
         config.default_namespace.clone_from(namespace);
@@ -138,13 +137,13 @@ fn finish(config: &mut kube::Config, options: &ConnectOptions) {
 fn override_cluster(cluster: &mut Cluster, options: &ConnectOptions) {
     if let Some(server) = &options.server {
         cluster.server = Some(server.clone());
-        // The name in the kubeconfig belongs to the kubeconfig's server; client-go drops it too.
+        // The kubeconfig's TLS server name applies only to its own server. client-go also drops it.
         cluster.tls_server_name = None;
     }
     if let Some(name) = &options.tls_server_name {
         cluster.tls_server_name = Some(name.clone());
     }
-    // The one takes the place of the other.
+    // Either flag overrides both kubeconfig settings.
     if options.certificate_authority.is_some() || options.insecure_skip_tls_verify == Some(true) {
         cluster.certificate_authority = options.certificate_authority.as_ref().map(|path| path.display().to_string());
         cluster.certificate_authority_data = None;
@@ -154,7 +153,7 @@ fn override_cluster(cluster: &mut Cluster, options: &ConnectOptions) {
     cluster.disable_compression = options.disable_compression.or(cluster.disable_compression);
 }
 
-/// Without a scheme client-go takes http, whatever is said about TLS.
+/// Parses the server URL. As in client-go, no scheme means http, regardless of TLS settings.
 fn server_uri(cluster: &Cluster, name: Option<&str>) -> Result<Uri, ConnectError> {
     let server = cluster.server.as_deref().map(str::trim).filter(|server| !server.is_empty());
     let Some(server) = server else {
@@ -164,7 +163,7 @@ fn server_uri(cluster: &Cluster, name: Option<&str>) -> Result<Uri, ConnectError
     let refuse = || ConnectError::BadServer { server: proxy::without_credentials(server) };
     let uri: Uri = full.parse().map_err(|_| refuse())?;
     let known = matches!(uri.scheme_str(), Some("https" | "http"));
-    // `ann:secret/rest@host` parses as a host `ann` with a port that is none.
+    // `ann:secret/rest@host` parses as the host `ann` with an invalid port.
     let address = uri.authority().map_or("", |authority| authority.as_str());
     let address = address.rsplit_once('@').map_or(address, |(_, address)| address);
     let port = address.rsplit_once(']').map_or(address, |(_, port)| port).split_once(':').map(|(_, port)| port);
@@ -197,7 +196,7 @@ fn bad_data(what: &'static str, owner: &str, reason: &str) -> ConnectError {
 }
 
 fn shown(uri: &Uri) -> String {
-    // Without the query: some carry a token there.
+    // Omit the query, which may contain a token.
     let address = format!(
         "{}://{}{}",
         uri.scheme_str().unwrap_or_default(),
@@ -215,7 +214,7 @@ fn login(options: &ConnectOptions, user_name: Option<&str>) -> String {
     }
 }
 
-/// A certificate is what a server goes by, whatever token comes with it.
+/// The user for display. The server prefers a client certificate to a token.
 fn user_label(sent: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>) -> String {
     let certificate = sent.client_certificate.is_some() || sent.client_certificate_data.is_some();
     let login = if certificate && options.client_certificate.is_some() {
@@ -231,7 +230,7 @@ fn user_label(sent: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>
     }
 }
 
-/// What making the client said, in our words.
+/// Converts an error from building the client.
 pub(super) fn translate(error: &kube::Error, target: &Target) -> ConnectError {
     let user = target.login.clone();
     match error {
@@ -285,7 +284,7 @@ users:
         std::fs::write(&path, CONFIG).unwrap();
         let mut options = ConnectOptions { kubeconfig: Some(path), ..ConnectOptions::default() };
         change(&mut options);
-        // A NO_PROXY that kube itself refuses.
+        // kube itself rejects this NO_PROXY.
         let no_proxy = Some("localhost,127.0.0.1,".to_owned());
         resolve(&options, &Environment { no_proxy, ..Environment::default() })
     }

@@ -1,6 +1,5 @@
-//! From Kubernetes objects to what the core may know of them, and from changes to a patch body. Pure.
-//!
-//! Version differences (1.33 to 1.37) and `Option` chains are settled here, once.
+//! Pure conversions from Kubernetes objects to core types, and from a resize to a patch. Differences between Kubernetes
+//! versions are handled here.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +16,10 @@ use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Amounts, ContainerResources, Resources};
 use crate::core::rollout::effect::Resize;
 
-/// Labels that tell the pods of one template from those of another.
+/// Labels that identify a pod's template revision.
 const TEMPLATE_HASHES: [&str; 3] = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
 
-/// A pod as the core knows it. `None` for an object without name or UID, which no API server serves.
+/// Converts a pod. `None` if it has no name, UID or spec, which an API server never returns.
 pub fn pod_view(pod: &SeenPod, names: &Names) -> Option<PodView> {
     let meta = &pod.metadata;
     let spec = pod.spec.as_ref()?;
@@ -42,11 +41,11 @@ pub fn pod_view(pod: &SeenPod, names: &Names) -> Option<PodView> {
         phase: phase(status.and_then(|status| status.phase.as_deref())),
         terminating: meta.deletion_timestamp.is_some(),
         qos: qos(status.and_then(|status| status.qos_class.as_deref())),
-        // Without a class the priority is 0.
+        // The default priority is 0.
         preempts_below: Some(spec.priority.unwrap_or(0)).filter(|_| spec.preemption_policy.as_deref() != Some("Never")),
         oddity: oddity(pod),
         own: spec.resources.as_ref().map(Block::resources).unwrap_or_default(),
-        // A time that is missing is the earliest one: the condition has held for ever.
+        // Without a transition time, the pod counts as always having been ready.
         ready_since: find("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
         resize_pending: find("PodResizePending").map(resize_condition),
         resize_in_progress: find("PodResizeInProgress").map(resize_condition),
@@ -156,7 +155,7 @@ fn container_state(status: &ContainerStatus, end: impl Fn(&State) -> Option<Cont
     })
 }
 
-/// A value that does not parse cannot come from an API server; it is treated as absent rather than guessed.
+/// An API server never sends an unparsable quantity, so such a value is treated as absent.
 pub(super) fn amounts(map: &BTreeMap<String, Quantity>) -> Amounts {
     Amounts {
         cpu: map.get("cpu").and_then(|q| Millicores::parse(&q.0).ok()),
@@ -164,15 +163,15 @@ pub(super) fn amounts(map: &BTreeMap<String, Quantity>) -> Amounts {
     }
 }
 
-/// What a template gives to a pod's containers and sidecars.
+/// The resources of a template's containers and sidecars.
 pub(super) fn template_resources(spec: &Spec) -> ContainerResources {
     let sidecars = spec.init_containers.iter().flatten().filter(|container| container.is_sidecar());
     let all = spec.containers.iter().flatten().chain(sidecars);
     all.map(|c| (c.name.to_string(), c.resources.as_ref().map(Block::resources).unwrap_or_default())).collect()
 }
 
-/// The strategic merge patch of a resize: the UID as guard against another pod of the same name (422 `field is
-/// immutable`), and only the keys that change. Containers merge by name, so nothing else is touched.
+/// The strategic merge patch for a resize, with only the changed keys. The UID guards against a recreated pod of the
+/// same name (422 `field is immutable`).
 pub fn resize_patch(resize: &Resize) -> Value {
     let list = |names: &[String]| {
         let one = |name: &String| {
@@ -190,7 +189,7 @@ pub fn resize_patch(resize: &Resize) -> Value {
     patch
 }
 
-/// The block as a manifest writes it.
+/// Formats resources as a manifest's `resources` field.
 pub fn resources_json(block: &Resources) -> Value {
     let mut out = serde_json::Map::new();
     for (key, value) in block.present() {

@@ -1,7 +1,5 @@
-//! The HTTP client behind a connection: HTTP/2 where the server speaks it, so that a thousand patches share one connection,
-//! and another one for watches; through the proxy, with the credentials and headers that kube makes from the kubeconfig.
-//!
-//! kube's own client is HTTP/1.1 only. May not: decide which proxy, read a kubeconfig, retry.
+//! The HTTP transport. It uses HTTP/2 where available, so that all patches share one connection and watches share
+//! another. kube's own client supports only HTTP/1.1, but still supplies the credentials and headers.
 
 use std::time::Duration;
 
@@ -24,17 +22,16 @@ use tower_http::decompression::DecompressionLayer;
 use super::link::is_stream;
 use super::{proxy, trust};
 
-/// A connection on which nothing was heard for this long is asked whether it lives. A server or a network that went away
-/// without a word is found within the sum of both.
+/// HTTP/2 keep-alive interval and timeout. A dead connection is detected within their sum.
 const PING_AFTER: Duration = Duration::from_secs(3);
 const PING_ANSWER: Duration = Duration::from_secs(5);
 
-/// What may be on its way to us unread: the watch of a busy moment must leave room for the answers of the calls.
+/// Flow-control windows. A busy watch must not use up the window of other streams.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
 
-/// The client for a configuration whose credentials are there already. Blocks on files, and on the command of a legacy
-/// auth provider.
+/// Builds a client from a config with resolved credentials. Blocks on file reads and on a legacy auth provider's
+/// command.
 pub(super) fn client(config: &Config, http2: bool) -> kube::Result<Client> {
     let mut direct = HttpConnector::new();
     direct.enforce_http(false);
@@ -71,11 +68,11 @@ where
     C::Future: Send + 'static,
     C::Error: Into<BoxError>,
 {
-    // A connection that is to become a web socket has to be an HTTP/1.1 one.
+    // WebSocket upgrades require HTTP/1.1.
     let tls = tls(config)?;
     let upgrading = hyper(connector.clone(), &tls, config, false)?;
     let usual = if http2 { hyper(connector.clone(), &tls, config, true)? } else { upgrading.clone() };
-    // Behind a hundred answers news of the pods comes too slowly, and the server gives such a watch up.
+    // Watches get their own connection. Queued behind many responses, a watch falls behind and the server closes it.
     let streaming = if http2 { hyper(connector, &tls, config, true)? } else { upgrading.clone() };
     let send = tower::service_fn(move |request: Request<Body>| {
         let client = if request.headers().contains_key(http::header::UPGRADE) {
@@ -97,10 +94,10 @@ where
     Ok(Client::new(service, config.default_namespace.clone()))
 }
 
-/// kube's, but for what it takes for the server that was meant.
+/// kube's TLS config, with kapr's server certificate verifier.
 fn tls(config: &Config) -> kube::Result<rustls::ClientConfig> {
     let mut tls = config.rustls_client_config()?;
-    // Without authorities the system's decide; those of a pod are read again while it lives.
+    // Keep kube's verifier for system roots, and for the in-cluster CA file, which kube reloads.
     if let Some(trusted) = &config.root_cert
         && config.root_cert_file.is_none()
         && !config.accept_invalid_certs
@@ -112,7 +109,7 @@ fn tls(config: &Config) -> kube::Result<rustls::ClientConfig> {
     Ok(tls)
 }
 
-/// One pool of connections, of either version as the server likes, or of HTTP/1.1 only.
+/// Builds a connection pool that negotiates HTTP/2, or uses only HTTP/1.1.
 fn hyper<C>(
     connector: C,
     tls: &rustls::ClientConfig,
@@ -140,7 +137,7 @@ where
     let secure =
         if http2 { builder.enable_http2().wrap_connector(connector) } else { builder.wrap_connector(connector) };
     let limit = config.connect_timeout.unwrap_or(Duration::MAX);
-    // With the handshakes of the proxy and of TLS.
+    // The connect timeout includes the proxy and TLS handshakes.
     let bounded = secure.map_future(move |connected| {
         let within = tokio::time::timeout(limit, connected);
         within.map(|outcome| outcome.unwrap_or_else(|passed| Err(BoxError::from(passed)))).boxed()

@@ -1,4 +1,4 @@
-//! Which server is believed to be the one that was meant. May not: know what the server is for.
+//! TLS server certificate verification.
 
 use std::sync::Arc;
 
@@ -9,14 +9,13 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-/// The certificates of a PEM file; `None` if there is none in it.
+/// Parses the certificates in a PEM file. `None` if there are none.
 pub fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     certificates.ok().filter(|certificates| !certificates.is_empty())
 }
 
-/// Believes a server whose certificate comes from one of these authorities, or is itself one of these certificates, as
-/// programs in Go do: whoever copied the certificate of a server trusts that server.
+/// Accepts a server certificate that is signed by one of `trusted` or, as in Go, is itself one of them.
 pub fn verifier(trusted: Vec<CertificateDer<'static>>) -> Result<Arc<dyn ServerCertVerifier>, Error> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
@@ -49,7 +48,8 @@ impl ServerCertVerifier for Trust {
             return judged;
         }
         match verify(&[]) {
-            // Its dates are right. Nobody vouches for it, or it is an authority itself: no matter, it is the very one.
+            // The certificate is within its validity period and is trusted directly, so an unknown issuer or a CA flag
+            // is acceptable.
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_))) => {
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
                 Ok(ServerCertVerified::assertion())

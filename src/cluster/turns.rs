@@ -1,4 +1,4 @@
-//! When a call may go out: how many are on their way at once, and how long a read waits before it is sent again.
+//! Request concurrency limits and retry delays.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -10,20 +10,20 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 const FIRST_RETRY: Duration = Duration::from_millis(200);
-/// So many calls that are no watches are on their way at once, however many workloads this process works on.
+/// Maximum number of in-flight requests per process, excluding watches.
 const AT_ONCE: usize = 100;
-/// The most that priority and fairness asks for. No wait is longer, whatever `Retry-After` says: it may say a day.
+/// Cap on `Retry-After`, which may be as long as a day. API Priority and Fairness never sends more than this.
 const LONGEST_ASKED: Duration = Duration::from_secs(32);
-/// A read has 30 s for all of its tries.
+/// Maximum delay between read attempts, which share a 30 s deadline.
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
-/// So long after "too many requests" reads go out two at a time. Priority and fairness asks for longer and longer pauses while
-/// it has to refuse, as it would if all came back together.
+/// How long reads are limited to two at a time after a 429. If all retried together, API Priority and Fairness would
+/// keep rejecting them and increase its delay.
 const CAREFUL_FOR: Duration = Duration::from_mins(1);
 
 pub(super) struct Turns {
     all: Semaphore,
     careful: Semaphore,
-    /// When a read was last turned away.
+    /// When a read last got a 429.
     refused: Mutex<Option<Instant>>,
 }
 
@@ -32,7 +32,7 @@ impl Turns {
         Self { all: Semaphore::const_new(AT_ONCE), careful: Semaphore::const_new(2), refused: Mutex::new(None) }
     }
 
-    /// One try of a call, when it is its turn.
+    /// Runs one attempt once a permit is available.
     pub(super) async fn of<B, E>(
         &self,
         is_read: bool,
@@ -40,7 +40,7 @@ impl Turns {
     ) -> Result<Response<B>, E> {
         let refused = || self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         let is_careful = is_read && refused().is_some_and(|at| at.elapsed() < CAREFUL_FOR);
-        // In this order: reads that wait for each other keep no patch waiting.
+        // Acquire in this order, so that throttled reads do not hold permits that patches need.
         let _careful = if is_careful { self.careful.acquire().await.ok() } else { None };
         let _turn = self.all.acquire().await;
         let answer = call.await?;
@@ -51,22 +51,22 @@ impl Turns {
     }
 }
 
-/// The lease and the record wait for no turn: without them nothing may go on.
+/// Lease and record requests bypass the limiter, because a run cannot proceed without them.
 pub(super) fn is_first(request: &Request<Body>) -> bool {
     ["/leases/", "/configmaps/"].iter().any(|part| request.uri().path().contains(part))
 }
 
-/// What passes by itself: too much at once, a restart, a lost leader of etcd behind the server.
+/// Retryable statuses: throttling, an API server restart, or an etcd leader change.
 pub(super) const fn is_passing(status: StatusCode) -> bool {
     matches!(status.as_u16(), 429 | 500 | 502 | 503 | 504)
 }
 
-/// What the server asks for, else doubling from [`FIRST_RETRY`]; never more than [`LONGEST_RETRY`].
+/// The longer of `Retry-After` and exponential backoff from [`FIRST_RETRY`], capped at [`LONGEST_RETRY`].
 pub(super) fn retry_pause(headers: &HeaderMap, attempt: u32) -> Duration {
     asked_pause(headers).max(FIRST_RETRY * 2_u32.saturating_pow(attempt - 1)).min(LONGEST_RETRY)
 }
 
-/// Zero where the server asks for none.
+/// The `Retry-After` delay, or zero if absent.
 pub(super) fn asked_pause(headers: &HeaderMap) -> Duration {
     let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
     Duration::from_secs(seconds.unwrap_or_default()).min(LONGEST_ASKED)
@@ -76,7 +76,7 @@ pub(super) fn asked_pause(headers: &HeaderMap) -> Duration {
 mod tests {
     use super::*;
 
-    /// How many seconds ten reads take that are each answered so after one.
+    /// Seconds taken by ten concurrent reads that each return `status` after one second.
     async fn seconds(turns: &Turns, status: u16) -> u64 {
         let begun = Instant::now();
         let read = || async {

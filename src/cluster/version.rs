@@ -1,4 +1,4 @@
-//! What the API server is: its version and what it serves. May not: decide what a missing feature means.
+//! API server version and discovery.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use kube::Api;
 
 use super::explain::Failure;
 
-/// The version of the API server, as far as decisions need it.
+/// The API server's version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerVersion {
     pub major: u32,
@@ -16,7 +16,7 @@ pub struct ServerVersion {
     pub git: String,
 }
 
-/// Of a version that is shown.
+/// Maximum length of the displayed version.
 const LONGEST_TEXT: usize = 80;
 
 impl ServerVersion {
@@ -26,7 +26,7 @@ impl ServerVersion {
             let digits: String = text.chars().take_while(char::is_ascii_digit).collect();
             digits.parse().ok()
         };
-        // It is shown: nothing but what versions are made of.
+        // The text is displayed, so keep only characters that occur in versions.
         let plain = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+' | '~' | '_');
         let git = git.chars().take_while(plain).take(LONGEST_TEXT).collect();
         Some(Self { major: number(major)?, minor: number(minor)?, git })
@@ -37,24 +37,24 @@ impl ServerVersion {
         (self.major, self.minor) >= (1, minor)
     }
 
-    /// Resizing running pods is on by default from 1.33 (before: alpha, and without the `resize` subresource until
-    /// 1.32). [`serves_resize`] asks the server itself.
+    /// In-place resize is enabled by default from 1.33. Earlier it was alpha, and before 1.32 it had no `resize`
+    /// subresource. [`serves_resize`] checks the server itself.
     pub fn supports_resize(&self) -> bool {
         self.is_at_least(33)
     }
 
-    /// Whether a memory limit can be lowered in place (1.34); on 1.33 the server refuses it.
+    /// Whether a memory limit can be lowered in place (1.34). 1.33 rejects it.
     pub fn supports_memory_limit_decrease(&self) -> bool {
         self.is_at_least(34)
     }
 
-    /// Whether a resize that cannot fit its node is refused at once, also by a dry run (1.36); before, the kubelet says
-    /// so later.
+    /// Whether admission, including a dry run, rejects a resize that exceeds node capacity (1.36). In earlier versions
+    /// the kubelet reports it later.
     pub fn refuses_beyond_node_capacity(&self) -> bool {
         self.is_at_least(36)
     }
 
-    /// Whether `MutatingAdmissionPolicy` is on by default, which `--persist` builds on.
+    /// Whether `MutatingAdmissionPolicy`, which `--persist` requires, is enabled by default.
     pub fn supports_persistence(&self) -> bool {
         self.is_at_least(36)
     }
@@ -66,7 +66,7 @@ impl fmt::Display for ServerVersion {
     }
 }
 
-/// Asks the server for its version.
+/// Gets the server version.
 pub async fn server_version(client: &kube::Client) -> Result<ServerVersion, Failure> {
     const ASK: &str = "read the server version";
     let info = client.apiserver_version().await.map_err(|error| Failure::new(ASK, &error))?;
@@ -76,14 +76,14 @@ pub async fn server_version(client: &kube::Client) -> Result<ServerVersion, Fail
     })
 }
 
-/// Whether the server offers `pods/resize`: a gate can take it away in any version.
+/// Whether the server serves `pods/resize`. A feature gate can disable it in any version.
 pub async fn serves_resize(client: &kube::Client) -> Result<bool, Failure> {
     let list = client.list_core_api_resources("v1").await;
     let list = list.map_err(|error| Failure::new("read which resources the server offers", &error))?;
     Ok(list.resources.iter().any(|resource| resource.name == "pods/resize"))
 }
 
-/// The versions in which the server offers an API group, its preferred one first; empty if it does not.
+/// The served versions of an API group, preferred version first. Empty if the group is not served.
 pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<String>, Failure> {
     let list = client.list_api_groups().await;
     let list = list.map_err(|error| Failure::new("read which API groups the server offers", &error))?;
@@ -94,7 +94,7 @@ pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<S
     Ok(preferred.into_iter().chain(others).collect())
 }
 
-/// Whether there is a namespace of that name; `None` for who may not read it.
+/// Whether the namespace exists. `None` if the user cannot read it.
 pub async fn namespace_exists(client: &kube::Client, name: &str) -> Result<Option<bool>, Failure> {
     match Api::<Namespace>::all(client.clone()).get_metadata_opt(name).await {
         Ok(found) => Ok(Some(found.is_some())),

@@ -1,8 +1,6 @@
-//! The text inside HTTP `Warning` headers, which kube drops: the API server puts deprecations and ignored fields there.
-//! May not: print.
+//! Parsing of HTTP `Warning` headers, which kube drops. The API server uses them for deprecations and unknown fields.
 
-/// The texts of one `Warning` header value: `299 - "text"`, several separated by commas. What does not have that form
-/// is skipped.
+/// Parses a comma-separated list of `299 - "text"` entries. Malformed entries are skipped.
 pub fn texts(header: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = header;
@@ -17,7 +15,7 @@ pub fn texts(header: &str) -> Vec<String> {
     found
 }
 
-/// A quoted string without its opening quote, and what follows it.
+/// Parses a quoted string, starting after its opening quote. Returns its content and the remaining text.
 fn quoted(text: &str) -> (String, &str) {
     let mut content = String::new();
     let mut characters = text.char_indices();

@@ -1,5 +1,5 @@
-//! Objects that are listed and watched once, for everybody in this process. What is held of each is what is looked at. While the
-//! watch is broken or forbidden nothing is told, and everybody asks the server.
+//! A reflector: a cache of objects kept current by one watch, holding only the fields that kapr uses. While the watch
+//! is disconnected or forbidden, lookups miss and callers read from the server.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -17,20 +17,20 @@ use tokio::time::{Instant, timeout_at};
 use super::lifecycle::Change;
 use super::lifecycle_kube::changes;
 
-/// So long the first list is waited for. A server that takes longer has other worries.
+/// Maximum wait for the initial list.
 const LISTS_WITHIN: Duration = Duration::from_secs(10);
 
 pub struct Watched<V> {
     seen: watch::Receiver<Seen<V>>,
     begun: Instant,
-    /// Ends with this.
+    /// The watch task, aborted on drop.
     _reading: JoinSet<()>,
 }
 
 struct Seen<V> {
-    /// By their UIDs.
+    /// Objects by UID.
     objects: BTreeMap<Box<str>, V>,
-    /// `None`: there is no answer yet.
+    /// Whether the cache is synced. `None` before the first response.
     is_sure: Option<bool>,
 }
 
@@ -42,7 +42,7 @@ impl<V: Clone + Send + Sync + 'static> Watched<V> {
         Self::new(changes(api, only, move |object| Some((object.meta().uid.as_deref()?.into(), view(object)?))))
     }
 
-    /// Each object comes with its UID.
+    /// Builds the cache from events that pair each object with its UID.
     pub(super) fn new(mut changes: BoxStream<'static, Change<(Box<str>, V)>>) -> Self {
         let (tell, seen) = watch::channel(Seen { objects: BTreeMap::new(), is_sure: None });
         let mut reading = JoinSet::new();
@@ -59,7 +59,7 @@ impl<V: Clone + Send + Sync + 'static> Watched<V> {
         Self { seen, begun: Instant::now(), _reading: reading }
     }
 
-    /// Those that fit; `None`: what was seen may have changed since.
+    /// The objects that match `fits`. `None` if the cache may be stale.
     pub async fn all(&self, fits: impl Fn(&V) -> bool) -> Option<Vec<V>> {
         let mut seen = self.seen.clone();
         let _ = timeout_at(self.begun + LISTS_WITHIN, seen.wait_for(|seen| seen.is_sure.is_some())).await;

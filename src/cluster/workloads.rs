@@ -1,4 +1,4 @@
-//! Reading workloads, who owns their pods, and who else acts on them.
+//! Reads of workloads, their ReplicaSets and conflicting controllers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,10 @@ use super::{ClusterError, argo};
 use crate::core::persist::{Delivery, Owner, REVISION};
 use crate::core::workload::{Relative, Rival, WorkloadKind, WorkloadRef, WorkloadView};
 
-/// The label that tells pods of one template from those of another, for everything but ReplicaSets.
+/// The template revision label of StatefulSet and DaemonSet pods.
 const REVISION_HASH: &str = "controller-revision-hash";
 
-/// Reads a workload; `None` when there is none of that name.
+/// Reads a workload. `None` if it does not exist.
 pub async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
     if reference.kind == WorkloadKind::Rollout {
         return argo::rollout(client, reference).await;
@@ -47,7 +47,7 @@ pub async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<Wor
     }))
 }
 
-/// A ReplicaSet with what it belongs to.
+/// Adds a ReplicaSet's owning workload to its view.
 async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> WorkloadView {
     let owners = meta.owner_references.iter().flatten().filter(|owner| owner.controller == Some(true));
     let owner = owners.filter_map(|owner| {
@@ -59,14 +59,14 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
     if let [Relative { reference: deployment, .. }] = &*relatives
         && deployment.kind == WorkloadKind::Deployment
     {
-        // What it belongs to has its say here, too.
+        // The controller of the owning Deployment also conflicts with the ReplicaSet.
         let found = get(client, deployment).await;
         rivals = found.ok().flatten().map(|found| owner_of(&found.metadata)).unwrap_or_default();
     }
     WorkloadView { rivals, relatives, ..view }
 }
 
-/// The workload as the API server writes it, as JSON text; `None` when there is none of that name.
+/// The workload as JSON. `None` if it does not exist.
 pub async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
     let resource = resource(reference.kind);
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource);
@@ -78,7 +78,7 @@ pub(super) fn unread(reference: &WorkloadRef, error: &kube::Error) -> ClusterErr
     ClusterError::of(format!("cannot read {reference} in namespace {}", reference.namespace), error)
 }
 
-/// A `VerticalPodAutoscaler` as JSON text; `None` when there is none of that name. Listed, which is the right that kapr has.
+/// A `VerticalPodAutoscaler` as JSON. `None` if it does not exist. Uses `list`, the only verb that kapr's role grants.
 pub async fn autoscaler(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
     let only = ListParams::default().fields(&format!("metadata.name={name}"));
     let list = autoscalers(client, namespace).list(&only).await;
@@ -91,7 +91,7 @@ pub async fn autoscaler(client: &Client, namespace: &str, name: &str) -> Result<
     })?;
     let found = list.items.into_iter().find(|found| found.metadata.name.as_deref() == Some(name));
     Ok(found.map(|mut found| {
-        // Items of a list do not say what they are.
+        // List items have no apiVersion or kind.
         found.types = Some(TypeMeta {
             api_version: "autoscaling.k8s.io/v1".to_owned(),
             kind: "VerticalPodAutoscaler".to_owned(),
@@ -106,7 +106,7 @@ fn autoscalers(client: &Client, namespace: &str) -> Api<DynamicObject> {
     Api::namespaced_with(client.clone(), namespace, &resource)
 }
 
-/// Deployments, `StatefulSets` and `DaemonSets` whose own labels fit.
+/// The Deployments, `StatefulSets` and `DaemonSets` that match a label selector.
 pub async fn labelled(client: &Client, namespace: &str, selector: &str) -> Result<Vec<WorkloadRef>, ClusterError> {
     let params = ListParams::default().labels(selector);
     let mut found = Vec::new();
@@ -132,13 +132,13 @@ pub(super) async fn sets(client: &Client, of: &WorkloadView) -> Result<Vec<Set>,
     Ok(sets.items.iter().filter_map(Set::of).filter(|set| set.owner == of.uid).collect())
 }
 
-/// A Deployment without what its ReplicaSets say.
+/// Converts a Deployment, without its ReplicaSets.
 pub(super) fn deployment_view(found: &SeenWorkload) -> Option<WorkloadView> {
     let (namespace, name) = (found.metadata.namespace.clone()?, found.metadata.name.clone()?);
     Some(view(&WorkloadRef { kind: WorkloadKind::Deployment, namespace, name }, found))
 }
 
-/// What a ReplicaSet says of the workload that it belongs to.
+/// The fields of a ReplicaSet that its owner's view needs.
 #[derive(Clone)]
 pub(super) struct Set {
     pub uid: String,
@@ -179,8 +179,8 @@ fn relative(of: &WorkloadRef, kind: WorkloadKind, name: String, uid: String) -> 
     Relative { reference: WorkloadRef { kind, namespace: of.namespace.clone(), name }, uid }
 }
 
-/// Whether a partition keeps pods at a template before the present one. Where all of them have the present one, new ones get
-/// it too, whatever the partition.
+/// Whether a partition holds pods at an older revision. Once all pods have the current revision, new pods get it
+/// regardless of the partition.
 fn keeps_back(set: &SeenWorkload) -> bool {
     let rolling = set.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
     let has_partition = rolling.and_then(|rolling| rolling.partition).unwrap_or(0) > 0;
@@ -203,8 +203,7 @@ fn revision_number(meta: &ObjectMeta) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// The hash of a DaemonSet's newest template. Not being allowed to know it is no error: nothing depends on it but
-/// `--only-current`.
+/// The hash of a DaemonSet's latest revision. `None` if unreadable, which affects only `--only-current`.
 async fn newest_revision(client: &Client, view: &WorkloadView) -> Option<String> {
     let api = Api::<ControllerRevision>::namespaced(client.clone(), &view.reference.namespace);
     let revisions = api.list(&ListParams::default().labels(&view.selector)).await.ok()?;
@@ -238,12 +237,12 @@ pub(super) fn view<S: Clone>(reference: &WorkloadRef, found: &SeenWorkload<S>) -
     }
 }
 
-/// The selector as the API server takes it in a query.
+/// Formats a selector as a `labelSelector` query parameter.
 fn selector_text(selector: &LabelSelector) -> String {
     parse(selector).map(|selector| selector.to_string()).unwrap_or_default()
 }
 
-/// Whether a label selector picks these labels. One that cannot be read picks nothing; an empty one picks everything.
+/// Whether a selector matches these labels. An invalid selector matches nothing; an empty one matches everything.
 pub fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
     parse(selector).is_some_and(|selector| selector.matches(labels))
 }
@@ -264,9 +263,8 @@ fn parse(selector: &LabelSelector) -> Option<Selector> {
     Some(all.into_iter().collect())
 }
 
-/// Other controllers that act on the same resources. What may not be read, or is not installed, is not there.
+/// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.
 pub async fn rivals(client: &Client, reference: &WorkloadRef) -> Vec<Rival> {
-    // Who may not be seen is not there.
     let mut rivals =
         scalers(client, reference).await.unwrap_or_default().into_iter().map(Rival::Hpa).collect::<Vec<_>>();
     rivals.extend(vertical_scalers(client, reference).await);
@@ -283,7 +281,7 @@ async fn vertical_scalers(client: &Client, reference: &WorkloadRef) -> Vec<Rival
             let target = vpa.data.pointer("/spec/targetRef")?;
             let ours = target.get("kind")?.as_str()? == reference.kind.name()
                 && target.get("name")?.as_str()? == reference.name;
-            // An absent mode is the default, which acts on pods.
+            // The default mode updates pods.
             let mode = vpa.data.pointer("/spec/updatePolicy/updateMode").and_then(|m| m.as_str()).unwrap_or("Recreate");
             ours.then(|| Rival::Vpa { name: vpa.metadata.name.unwrap_or_default(), mode: mode.to_owned() })
         })
