@@ -1,4 +1,4 @@
-//! What time it is. Sleeping is tokio's, so that tests can pause it.
+//! Wall clocks. Sleeps use tokio's timer, so that tests can pause time.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -6,8 +6,7 @@ pub trait Clock: Send + Sync {
     fn now(&self) -> Timestamp;
 }
 
-/// This machine's clock, corrected by what the API server's clock was seen to say: a record that another machine reads
-/// is written in the cluster's time.
+/// The system clock, corrected for skew from the API server, so that records use the cluster's time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock {
     /// Server time minus local time.
@@ -21,7 +20,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// tokio's clock from a fixed start: moves when a test moves it.
+/// A clock that follows tokio's time from a fixed start, for tests.
 #[derive(Clone, Copy, Debug)]
 pub struct TokioClock {
     start: Timestamp,
@@ -40,7 +39,7 @@ impl Clock for TokioClock {
     }
 }
 
-/// A moment on two clocks: the monotonic one stands still while the machine sleeps, the wall clock may be set.
+/// An instant on both clocks: the monotonic clock stops during system suspend, and the wall clock can be adjusted.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {
     pub instant: tokio::time::Instant,
@@ -52,7 +51,7 @@ impl Moment {
         Self { instant: tokio::time::Instant::now(), wall: std::time::SystemTime::now() }
     }
 
-    /// The longer of the two: after a sleep the wall clock knows better.
+    /// The longer of the two elapsed times, so that a suspend is counted.
     pub fn elapsed(self) -> std::time::Duration {
         self.instant.elapsed().max(self.wall.elapsed().unwrap_or_default())
     }

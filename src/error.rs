@@ -1,5 +1,4 @@
-//! The error a command ends with: what it means for the exit code, the cause, and what to do next. The only place that
-//! knows both a cause and advice.
+//! The top-level command error: an exit code, a cause and hints. Errors from other layers get their hints here.
 
 use std::fmt::Write as _;
 
@@ -26,7 +25,7 @@ pub struct CommandError {
     pub exit: Exit,
     pub error: anyhow::Error,
     pub hints: Vec<String>,
-    /// Printed last, line by line as it is: something to copy.
+    /// Text to copy, printed last and unwrapped.
     pub block: Option<String>,
 }
 
@@ -37,7 +36,7 @@ impl CommandError {
         Self { exit, error: error.into(), hints: Vec::new(), block: None }
     }
 
-    /// A sentence of our own.
+    /// Creates an error from a message.
     pub fn say(exit: Exit, sentence: impl Into<String>) -> Self {
         Self::new(exit, anyhow::anyhow!("{}", sentence.into()))
     }
@@ -62,25 +61,25 @@ impl CommandError {
         self
     }
 
-    /// The last line for a program that reads events: an exit code alone may get lost on the way.
+    /// The final JSON event. It includes the exit code, which wrappers may not propagate.
     pub fn event(&self, at: Timestamp) -> String {
         let message = self.error.chain().map(ToString::to_string).collect::<Vec<_>>().join(": ");
         let event = json!({"at": at, "kind": "Error", "exitCode": self.exit, "message": message, "hints": self.hints});
         format!("{event}\n")
     }
 
-    /// The text for stderr in lines of `columns`: no cause twice, nothing that could move a cursor.
+    /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters.
     pub fn render(&self, columns: usize) -> String {
         let mut text = String::from("error: ");
         let mut said = String::new();
         for (at, cause) in self.error.chain().enumerate() {
             let cause = cause.to_string();
-            // A source that the sentence above already quotes adds nothing.
+            // Skip a cause that an outer message already contains.
             if at > 0 && said.contains(&cause) {
                 continue;
             }
             let separator = if at == 0 { "" } else { ": " };
-            // Only our own picture of a place in a file has lines: a name or a message of the cluster must not begin one.
+            // Only source snippets may span lines. Text from the cluster must not be able to start a line.
             let picture = self.error.is::<SourceError>();
             let shown = if picture { lines(&cause) } else { clean(&cause).into_owned() };
             let _ = write!(text, "{separator}{shown}");
@@ -90,7 +89,7 @@ impl CommandError {
         for hint in &self.hints {
             let _ = writeln!(text, "hint: {}", clean(hint));
         }
-        // The picture of a place in a file has lines that belong below each other.
+        // Wrapping would misalign a source snippet.
         if !self.error.is::<SourceError>() {
             text = flow(&text, columns);
         }
@@ -101,14 +100,14 @@ impl CommandError {
     }
 }
 
-/// Line breaks of our own snippets stay; every other control character is shown, not obeyed.
+/// Escapes all control characters except newlines.
 fn lines(text: &str) -> String {
     text.split('\n').map(|line| clean(line)).collect::<Vec<_>>().join("\n")
 }
 
 const CHECK: &str = "`kubectl kapr check` names each missing right and prints the YAML that grants it";
 
-/// For whoever writes the rules of admission.
+/// The hint for a write denied by admission.
 const LET_IN: &str = "a run keeps its record in a ConfigMap and holds the workload with a Lease, both labelled app.kubernetes.io/managed-by=kubectl-kapr: let these in";
 
 impl From<ClusterError> for CommandError {
@@ -205,7 +204,7 @@ impl From<Failed<Self>> for CommandError {
 
 impl From<ConnectError> for CommandError {
     fn from(error: ConnectError) -> Self {
-        // The others are about what was given: flags, files and what they say.
+        // The remaining errors are caused by flags or the kubeconfig.
         let exit = match error {
             ConnectError::Credentials { .. }
             | ConnectError::InCluster { .. }
@@ -256,7 +255,7 @@ impl From<Unplaced> for CommandError {
             Unplaced::NoPath { .. } => "--values-path CONTAINER=PATH says where the chart has them",
             Unplaced::NoContainer { .. } => "deploy what git has first, or resize with what it has",
             Unplaced::AboveLimit { .. } => "a run with both, the request and the limit, proves both",
-            // It has the place, and says what to do there.
+            // The diagnostic already has a position and a hint.
             Unplaced::Unreadable(complaint) => {
                 return Self { exit: Exit::RefusedBefore, ..SourceError::from(complaint.clone()).into() };
             }

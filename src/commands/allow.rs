@@ -15,22 +15,22 @@ use crate::core::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::history_view;
 
-/// Show the recommendations that failed on a workload
+/// List the recommendations that failed on a workload
 ///
-/// A recommendation whose run failed is not tried again on that workload until it is allowed. Changes no pod.
+/// A recommendation whose run failed is denied on that workload until you allow it. This command changes nothing.
 #[derive(Args, Clone, Debug)]
 pub struct DeniedArgs {
     #[command(flatten)]
     pub workload: WorkloadArg,
 }
 
-/// Let a recommendation that failed on a workload be tried again
+/// Allow a failed recommendation to be tried again
 ///
-/// Takes at least the first four hex digits of a revision that `kubectl kapr denied` shows; without one, it shows them. A run
-/// that is going on is not disturbed.
+/// Specify at least the first four hex digits of a revision listed by `kubectl kapr denied`. Without a revision, this
+/// command lists the denied ones. A run in progress is not affected.
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {
-    /// The workload, as TYPE/NAME or TYPE NAME, and the revision or its first digits
+    /// The workload, as TYPE/NAME or TYPE NAME, and the revision or a prefix of it
     #[arg(value_names = ["TYPE/NAME", "REVISION"], num_args = 1..=3, required = true, add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
     pub words: Vec<String>,
 }
@@ -74,7 +74,7 @@ pub async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Nothing is allowed yet: what there is to choose from, and how.
+/// Lists the denied revisions when none was specified.
 async fn choices(session: &Session, reference: &WorkloadRef) -> CommandResult {
     let Kept { record, .. } = kept(session, reference).await?;
     let Some(revision) = record.folded.denied.keys().next() else {
@@ -87,7 +87,7 @@ async fn choices(session: &Session, reference: &WorkloadRef) -> CommandResult {
     Ok(Exit::Usage)
 }
 
-/// The one denied revision that begins with the prefix.
+/// The only denied revision with this prefix.
 fn chosen(record: &Record, prefix: &str, workload: &WorkloadRef) -> CommandResult<Revision> {
     let denied = record.folded.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
     let denied = denied.collect::<Vec<_>>();
@@ -103,7 +103,7 @@ fn chosen(record: &Record, prefix: &str, workload: &WorkloadRef) -> CommandResul
             list(&denied.iter().collect::<Vec<_>>(), false)
         ))),
         several => {
-            // Where the shown digits are the same, only all of them tell which is which.
+            // If the short forms are identical, print the full revisions.
             let all = prefix.len() >= crate::core::revision::SHORT;
             Err(CommandError::refused(format!(
                 "{prefix} is the beginning of several denied revisions of {workload}: {}",

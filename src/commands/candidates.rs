@@ -1,5 +1,5 @@
-//! Values that a shell offers on Tab: names from the kubeconfig, and names from the cluster if it answers at once.
-//! Every failure is an empty list: this runs in the middle of a command line. May not: write anything anywhere.
+//! Shell completion candidates from the kubeconfig and the cluster. Completion never writes, and any failure yields an
+//! empty list.
 
 use std::ffi::OsStr;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub fn workloads(typed: &OsStr) -> Vec<CompletionCandidate> {
     spelled(from_cluster(names::workloads), &typed.to_string_lossy())
 }
 
-/// `pod/web-1` and the like, and workloads: what `evict` takes.
+/// Pods and workloads, for `evict`.
 pub fn pods(typed: &OsStr) -> Vec<CompletionCandidate> {
     let both = async |connection: Connection| {
         let (mut pods, workloads) = tokio::join!(names::pods(connection.clone()), names::workloads(connection));
@@ -64,13 +64,13 @@ pub fn values(typed: &OsStr) -> Vec<CompletionCandidate> {
     candidates(values_behind(&typed, &containers))
 }
 
-/// The workload that stands on the line.
+/// The workload on the command line.
 fn workload_on(words: &[String], namespace: &str) -> Option<WorkloadRef> {
     let found = |words: &[String]| parse(words, namespace).ok();
     words.windows(1).find_map(found).or_else(|| words.windows(2).find_map(found))
 }
 
-/// What may follow: a container, then its keys, each once.
+/// Completes a `--set` value: first a container, then each unused key.
 fn values_behind(typed: &str, containers: &[String]) -> Vec<String> {
     let keys = Key::ALL.map(Key::path);
     let begins_with_key = typed.split('=').next().is_some_and(|word| keys.contains(&word));
@@ -83,8 +83,8 @@ fn values_behind(typed: &str, containers: &[String]) -> Vec<String> {
     next.into_iter().map(|next| format!("{before}{next}=")).collect()
 }
 
-/// Those that begin with what was typed. Who wrote `deploy/` goes on with `deploy/web`: a shell offers nothing that begins
-/// otherwise.
+/// Filters names by the typed prefix. A typed alias is kept (`deploy/` completes to `deploy/web`), because shells
+/// discard candidates with a different prefix.
 fn spelled(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
     let kind = typed.split('/').next().unwrap_or_default();
     let is_meant = |full: &str| match WorkloadKind::parse(kind) {
@@ -109,7 +109,7 @@ fn from_kubeconfig(which: impl FnOnce(Loaded) -> Entries) -> Vec<CompletionCandi
     candidates(loaded.map(which).unwrap_or_default().names().map(str::to_owned).collect())
 }
 
-/// A shell waits for us: later than this nobody wants the answer any more.
+/// Timeout for cluster lookups, during which the shell is blocked.
 const PATIENCE: Duration = Duration::from_millis(900);
 
 fn from_cluster<F: Future<Output = Vec<String>>>(ask: impl FnOnce(Connection) -> F) -> Vec<String> {
@@ -123,12 +123,12 @@ fn from_cluster<F: Future<Output = Vec<String>>>(ask: impl FnOnce(Connection) ->
         }
     };
     let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, asking).await });
-    // A credential plugin may still be running; the process ends without it.
+    // Do not wait for a credential plugin that is still running.
     runtime.shutdown_background();
     answer.unwrap_or_default()
 }
 
-/// The connection flags that stand on the line so far, whatever else is on it.
+/// Parses the connection flags from a partial command line.
 fn typed(line: impl Iterator<Item = String>) -> ConnectOptions {
     let command = KubeFlags::augment_args(Command::new("kubectl-kapr").ignore_errors(true));
     let words = only_flags_of(&command, line.skip_while(|word| word != "--").skip(2));
@@ -138,7 +138,7 @@ fn typed(line: impl Iterator<Item = String>) -> ConnectOptions {
     flags.map(|flags| flags.connect_options()).unwrap_or_default()
 }
 
-/// The words that are flags of the command, with their values. clap stops at the first flag it does not know.
+/// Keeps only the flags of `command` and their values, because clap stops at the first unknown flag.
 fn only_flags_of(command: &Command, mut words: impl Iterator<Item = String>) -> Vec<String> {
     let mut kept = Vec::new();
     while let Some(word) = words.next() {

@@ -1,5 +1,4 @@
-//! `kubectl kapr check`: whether everything a rollout needs is there, before anything is changed.
-//! May not: change anything in the cluster.
+//! `kubectl kapr check`: read-only checks of a rollout's prerequisites.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -25,20 +24,20 @@ use crate::core::exit::Exit;
 use crate::error::CommandResult;
 use crate::render::text::clean;
 
-/// Check that the cluster, your rights and this machine are ready for a rollout
+/// Check that the cluster, your permissions and this machine are ready for a rollout
 ///
-/// Nothing is changed. A ✖ stops a rollout, a ‼ makes it less safe or takes a feature away. Exit code 0 if there is no
-/// ✖, else 7.
+/// Changes nothing. ✖ blocks a rollout; ‼ makes it less safe or disables a feature. Exits with 7 if there is a ✖,
+/// otherwise 0.
 #[derive(Args, Clone, Debug, Default)]
 pub struct CheckArgs {
-    /// Print only the RBAC objects that would grant the rights that are missing to roll out, to evict or to persist
+    /// Print only the RBAC manifests that grant the permissions a feature is missing
     #[arg(long, value_name = "FOR", value_parser = purposes(), num_args = 0..=1, require_equals = true, default_missing_value = "rollout")]
     pub grant: Option<Purpose>,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
 }
 
-/// What rights may be asked for.
+/// The values of `--grant`.
 fn purposes() -> impl TypedValueParser<Value = Purpose> {
     choice([
         (PossibleValue::new("rollout"), Purpose::Rollout),
@@ -49,12 +48,12 @@ fn purposes() -> impl TypedValueParser<Value = Purpose> {
     ])
 }
 
-/// How one check ended.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
     Pass,
-    /// Something is worse or missing, but a rollout works.
+    /// A rollout works, with limitations.
     Warn,
     /// A rollout would be refused.
     Fail,
@@ -73,11 +72,11 @@ impl Status {
 /// One line of the report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Check {
-    /// Stable: scripts and documentation refer to it.
+    /// A stable ID for scripts and documentation.
     pub id: String,
     pub status: Status,
     pub text: String,
-    /// What to do; always there for a check that did not pass.
+    /// The next step. Always set unless the check passed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }
@@ -96,14 +95,14 @@ impl Check {
     }
 }
 
-/// Checks of one subject.
+/// A section of the report.
 #[derive(Clone, Debug, Serialize)]
 pub struct Group {
     pub name: &'static str,
     pub checks: Vec<Check>,
 }
 
-/// Everything that was looked at.
+/// The results of all checks.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
@@ -112,7 +111,7 @@ pub struct Report {
     /// The exit code of the command.
     pub exit_code: u8,
     pub groups: Vec<Group>,
-    /// The RBAC objects that would grant every right that is missing for what was asked, a rollout if nothing was.
+    /// RBAC manifests for the permissions that the `--grant` feature is missing. The default feature is rollout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grant: Option<String>,
 }
@@ -128,7 +127,7 @@ fn exit(success: bool) -> Exit {
     if success { Exit::Done } else { Exit::RefusedBefore }
 }
 
-/// Looks and writes the report. Ends as done, or as refused if a rollout would be.
+/// Runs the checks and prints the report.
 pub async fn run(args: &CheckArgs, kube: &KubeFlags, output: &OutputFlags, out: &mut dyn Write) -> CommandResult {
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), ..Invocation::default() };
     let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
@@ -147,7 +146,7 @@ pub async fn run(args: &CheckArgs, kube: &KubeFlags, output: &OutputFlags, out: 
     Ok(exit(report.success))
 }
 
-/// Asks the cluster and this machine.
+/// Checks the cluster and this machine.
 async fn report(connection: &Connection, metrics: Group, grant_for: Purpose) -> Report {
     let (server, version) = server_group(connection).await;
     let mut groups = vec![server];
@@ -165,7 +164,7 @@ async fn report(connection: &Connection, metrics: Group, grant_for: Purpose) -> 
     Report::new(groups, grant)
 }
 
-/// The checks of the server, and its version if it answered.
+/// Checks the API server. Also returns its version if it is reachable.
 async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>) {
     let mut checks = Vec::new();
     let version = match server_version(&connection.read).await {
@@ -212,7 +211,7 @@ fn resize_check(served: Result<bool, Failure>) -> Check {
     }
 }
 
-/// Lookback windows and settle gates are in tens of seconds: a clock that is this far off shifts them visibly.
+/// Lookback windows and settle times are tens of seconds, so a larger skew shifts them noticeably.
 const TOLERATED_SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 fn machine_group(connection: &Connection) -> Group {
@@ -236,8 +235,7 @@ fn skew_check(skew: SignedDuration) -> Check {
     Check::warn(ID, text, "set it (NTP); until then kapr adds the difference to every settle gate")
 }
 
-/// The files that kubectl would run instead of a subcommand of ours: `kubectl kapr rollout` looks for
-/// `kubectl-kapr-rollout` first.
+/// Finds plugins that shadow a subcommand: for `kubectl kapr rollout`, kubectl tries `kubectl-kapr-rollout` first.
 fn shadowing_plugins(path: impl Iterator<Item = PathBuf>) -> BTreeSet<PathBuf> {
     let mut found = BTreeSet::new();
     for directory in path {

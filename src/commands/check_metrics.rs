@@ -1,5 +1,4 @@
-//! The part of `check` that looks at Prometheus: is there one, does it answer what a rollout asks, and is its
-//! clock right?
+//! The Prometheus checks of `check`: reachability, clock skew and available metrics.
 
 use std::time::Duration;
 
@@ -18,10 +17,10 @@ use crate::engine::before::skew;
 use crate::metrics::{Metrics as _, Prometheus, connect, discover};
 use crate::render::text::clean;
 
-/// More than this and samples are compared with the wrong moments of the pods.
+/// With a larger skew, samples would be attributed to the wrong phase of a resize.
 const TOLERATED_SKEW: Duration = Duration::from_secs(5);
 
-/// Looks at the server that the flags name, or for one that could be named.
+/// Checks the configured Prometheus, or tries to discover one.
 pub async fn metrics_group(connection: &Connection, flags: &PrometheusFlags) -> Group {
     let checks = match flags.source() {
         Some(source) if source.is_named() => answers(connection, &source).await,
@@ -30,7 +29,7 @@ pub async fn metrics_group(connection: &Connection, flags: &PrometheusFlags) -> 
     Group { name: "metrics", checks }
 }
 
-/// Asks what a rollout would ask, in the same form.
+/// Checks a Prometheus with the same queries as a rollout.
 async fn answers(connection: &Connection, source: &PrometheusSource) -> Vec<Check> {
     const ID: &str = "prometheus-answers";
     let hint = "an analysis needs it; a rollout without --analyze does not";
@@ -56,7 +55,7 @@ async fn answers(connection: &Connection, source: &PrometheusSource) -> Vec<Chec
     vec![clocks, knows(connection, &server, source, now).await]
 }
 
-/// Which evaluators have the metrics that they need, of the pods in the namespace.
+/// Checks which evaluators have the metrics they need for the namespace's pods.
 async fn knows(connection: &Connection, server: &Prometheus, source: &PrometheusSource, now: Timestamp) -> Check {
     const ID: &str = "prometheus-metrics";
     let namespace = &connection.namespace;

@@ -1,4 +1,4 @@
-//! The part of `kubectl kapr check` about the namespace and the rights in it.
+//! The namespace and permission checks of `check`.
 
 use super::check::{Check, Group};
 use crate::cluster::connect::Connection;
@@ -6,9 +6,9 @@ use crate::cluster::rights::{Purpose, Right, missing_rights, rights_for};
 use crate::cluster::version::{namespace_exists, served_versions};
 use crate::core::objection::{Objection, no_namespace};
 
-/// Whether there is such a namespace: whoever has rights in every namespace has them in one that does not exist, too.
+/// Checks that the namespace exists, because cluster-wide permissions also pass for one that does not.
 ///
-/// Who may not read namespaces is told nothing: rights in one alone are those of a Role that is in it.
+/// Skipped if the user cannot read namespaces: such a user's permissions come from a Role in the namespace.
 pub(super) async fn namespace_check(connection: &Connection) -> Option<Check> {
     const ID: &str = "namespace-exists";
     let namespace = &connection.namespace;
@@ -23,7 +23,7 @@ pub(super) async fn namespace_check(connection: &Connection) -> Option<Check> {
     }
 }
 
-/// The checks of all rights, and those that are missing for one purpose.
+/// Checks the permissions of every feature. Also returns those that `grant_for` is missing.
 pub(super) async fn rights_group(
     connection: &Connection,
     persistence: bool,
@@ -38,7 +38,7 @@ pub(super) async fn rights_group(
     let absent = absent_groups(connection).await;
     for purpose in purposes {
         let mut rights = rights_for(purpose);
-        // A server without the API refuses nobody in particular.
+        // Permissions for an API that is not served are irrelevant.
         rights.retain(|right| !absent.contains(&right.group));
         match missing_rights(&connection.read, &connection.namespace, &rights).await {
             Ok(lacking) => {
@@ -57,7 +57,7 @@ pub(super) async fn rights_group(
     (Group { name: "rights", checks }, missing)
 }
 
-/// The API groups that not every server has, as far as this one does not have them.
+/// The optional API groups that this server does not serve.
 async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
     let mut absent = Vec::new();
     for group in ["lifecycle.k8s.io", "autoscaling.k8s.io"] {
@@ -79,7 +79,7 @@ fn purpose_name(purpose: Purpose) -> &'static str {
     }
 }
 
-/// For a rollout each resource with a missing right has its own line; the other purposes are offers, one line each.
+/// For rollout, one check per resource with missing permissions. For an optional feature, a single check.
 fn purpose_checks(purpose: Purpose, lacking: &[Right], namespace: &str) -> Vec<Check> {
     let name = purpose_name(purpose);
     let id = format!("rights-{name}");
@@ -118,7 +118,7 @@ fn missing_check(text: &str, right: Right) -> Check {
     }
 }
 
-/// The rights in RBAC's words, one text for all verbs on a resource, with the first right it stands for.
+/// Groups permissions by resource, as in `get, watch pods`. Also returns the first permission of each group.
 fn by_resource(rights: &[Right]) -> Vec<(String, Right)> {
     let mut lines: Vec<(Vec<&str>, Right)> = Vec::new();
     for right in rights {

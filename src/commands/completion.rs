@@ -1,7 +1,7 @@
-//! `kubectl kapr completion`: scripts for shells, and the file that lets kubectl complete our arguments.
+//! `kubectl kapr completion`: shell completion scripts and the kubectl completion shim.
 //!
-//! kubectl asks an executable `kubectl_complete-kapr` for candidates, and krew installs one executable only: so we
-//! write that file ourselves, beside `kubectl-kapr`.
+//! kubectl gets plugin completions from an executable named `kubectl_complete-kapr`. krew installs only one executable,
+//! so this command writes the shim next to `kubectl-kapr`.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -11,25 +11,25 @@ use clap_complete::CompleteEnv;
 
 use super::shells::SHELLS;
 
-/// The executable's name, as kubectl looks for it.
+/// The plugin's executable name.
 pub const BINARY: &str = "kubectl-kapr";
 /// What kubectl runs to complete the arguments of `kubectl kapr`.
 pub const SHIM: &str = "kubectl_complete-kapr";
-/// The variable that turns a start of the binary into an answer for a shell.
+/// The environment variable that puts the binary in completion mode.
 const VARIABLE: &str = "COMPLETE";
-/// Errors would end up in the middle of the user's command line; `:4` stops file names.
+/// Errors are discarded, because they would garble the command line. `:4` disables file completion.
 pub const SHIM_SCRIPT: &str = "#!/bin/sh\n\
     # Written by `kubectl kapr completion install`; `kubectl kapr completion install --uninstall` removes it.\n\
     COMPLETE=kubectl kubectl-kapr -- kubectl-kapr \"$@\" 2>/dev/null || echo :4\n";
 
-/// Print a completion script, or let kubectl complete `kubectl kapr`
+/// Print a completion script, or set up completion for `kubectl kapr`
 #[derive(Args, Clone, Debug)]
 pub struct CompletionArgs {
     #[command(subcommand)]
     pub action: CompletionAction,
 }
 
-/// What to set up.
+/// The completion subcommands.
 #[derive(Subcommand, Clone, Debug, PartialEq, Eq)]
 pub enum CompletionAction {
     /// Print the script for `kubectl-kapr` in bash: source <(kubectl kapr completion bash)
@@ -40,9 +40,9 @@ pub enum CompletionAction {
     Fish,
     /// Print the script for `kubectl-kapr` in PowerShell
     Powershell,
-    /// Write `kubectl_complete-kapr` beside `kubectl-kapr`, so that kubectl's own completion covers `kubectl kapr`
+    /// Install `kubectl_complete-kapr` next to `kubectl-kapr`, so that kubectl completes `kubectl kapr`
     Install {
-        /// Remove it again
+        /// Remove the file instead
         #[arg(long)]
         uninstall: bool,
     },
@@ -82,7 +82,7 @@ pub fn run(args: &CompletionArgs, out: &mut dyn Write) -> Result<(), CompletionE
     }
 }
 
-/// Call this first in `main`, before any thread exists: if a shell asks for candidates, answers it and exits.
+/// Handles a shell's completion request, if any, and exits. Call it first in `main`, before starting threads.
 pub fn answer_shell(command: impl Fn() -> clap::Command) {
     CompleteEnv::with_factory(command).bin(BINARY).completer(BINARY).shells(SHELLS).complete();
 }
@@ -92,7 +92,7 @@ fn script(shell: &str, out: &mut dyn Write) -> Result<(), CompletionError> {
     out.write_all(text.as_bytes()).map_err(CompletionError::Output)
 }
 
-/// The script that a shell reads: it asks the binary for every candidate. `shell` is one of clap's four.
+/// The registration script for bash, zsh, fish or powershell. It calls the binary for each completion.
 pub fn registration(shell: &str) -> io::Result<String> {
     let mut text = Vec::new();
     let shell = SHELLS.completer(shell).expect("the four shells are there");
@@ -100,7 +100,7 @@ pub fn registration(shell: &str) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Whether a file is there, and whether it is ours to replace.
+/// Whether the shim exists. Fails if a file of that name was not written by kapr.
 fn is_ours(path: &Path) -> Result<bool, CompletionError> {
     match std::fs::read_to_string(path) {
         Ok(content) if content.contains("kubectl kapr completion install") => Ok(true),
@@ -129,7 +129,7 @@ fn remove_shim(folder: &Path) -> Result<String, CompletionError> {
     Ok(format!("{} removed", path.display()))
 }
 
-/// Lets everybody run the file, where that is a property of files.
+/// Makes a file executable for all users.
 #[cfg(unix)]
 pub fn make_executable(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;

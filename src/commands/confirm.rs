@@ -1,4 +1,4 @@
-//! The question before anything is changed, and whether its answer takes a workload over from another operator.
+//! The confirmation prompt, including consent to take over from another lease holder.
 
 use std::io::{self, BufRead, IsTerminal};
 
@@ -14,8 +14,8 @@ use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult};
 use crate::store::{Store as _, Subject};
 
-/// Asks when a person can answer; otherwise `--yes` has to have been given. `what` says context, namespace, workload and
-/// counts. `false`: the person said no, and was told that nothing was changed.
+/// Prompts for confirmation unless `--yes` was given, and fails without a terminal. `what` names the context,
+/// namespace, workload and counts. Returns `false` after telling the user that nothing was changed.
 pub fn confirm(what: &str, yes: bool) -> CommandResult<bool> {
     if yes {
         return Ok(true);
@@ -35,7 +35,7 @@ pub fn confirm(what: &str, yes: bool) -> CommandResult<bool> {
     Ok(agrees)
 }
 
-/// Asks about work on a workload that another operator may hold, and says who that is.
+/// Prompts for confirmation, naming the workload's lease holder if there is one.
 pub async fn agree(session: &Session, workload: &WorkloadView, what: &str, consent: Consent) -> CommandResult<Agreed> {
     let lease = if consent.yes { None } else { session.store.read_lease(&Subject::of(workload)).await? };
     let question = lease
@@ -46,7 +46,7 @@ pub async fn agree(session: &Session, workload: &WorkloadView, what: &str, conse
     Ok(consent.given(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
 }
 
-/// A yes counts for the holder that was read. `holder`: who would be asked to stop now.
+/// Fails if the current `holder` is not the one that the user agreed to take over from.
 pub fn expect_named(agreed: &Agreed, holder: Option<&str>, workload: &WorkloadRef) -> CommandResult<()> {
     match holder.filter(|holder| !agreed.covers(holder)) {
         None => Ok(()),
@@ -59,7 +59,7 @@ pub fn expect_named(agreed: &Agreed, holder: Option<&str>, workload: &WorkloadRe
     }
 }
 
-/// The sentence about who holds the lease, if anybody does.
+/// Describes the lease holder, if any.
 fn at_work(lease: &LeaseView, now: Timestamp) -> Option<String> {
     let who = readable(lease.holder.as_deref()?);
     let since = lease.since().map(|since| format!(" since {since}")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `kubectl kapr demo`: the main job on the embedded cluster. No cluster, no network, under a minute.
+//! `kubectl kapr demo`: a rollout on the embedded cluster, offline and in under a minute.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -24,19 +24,18 @@ use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
 use crate::sandbox::{Behaviour, Sandbox, SandboxConfig, Served};
 
-/// See the main job on an embedded cluster: no cluster and no network needed
+/// Watch a rollout on an embedded cluster; no cluster or network required
 ///
-/// Starts a cluster inside this process (an API server, controllers and kubelets that behave like real ones), lets the
-/// real `rollout` work on it over HTTP, and says at each stage what happens and what the same command on a real cluster
-/// would be.
+/// Starts a simulated API server, controllers and kubelets in this process and runs the real `rollout` against them
+/// over HTTP. Explains each stage and shows the equivalent command for a real cluster.
 #[derive(Args, Clone, Debug, Default)]
 pub struct DemoArgs {
-    /// What happens during the rollout
+    /// The scenario to run
     #[arg(long, value_name = "NAME", value_enum, default_value_t)]
     pub scenario: Scenario,
 }
 
-/// How often and how long: short enough for a demo, long enough to be watched.
+/// Demo timings: short, but slow enough to follow.
 const PAUSE: Duration = Duration::from_secs(3);
 const MIN_READY: Duration = Duration::from_secs(2);
 const STEPS: &str = "10%,25%,100%";
@@ -88,7 +87,7 @@ pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     ended("rollout", script.epilogue, exit, script.expected)
 }
 
-/// The last words, and whether it went as it had to.
+/// Prints the epilogue and checks the exit code against the expected one.
 pub(super) fn ended(what: &str, epilogue: &str, exit: Exit, expected: Exit) -> CommandResult {
     let scenarios = Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let scenarios = scenarios.map(|value| value.get_name().to_owned()).collect::<Vec<_>>().join(", ");
@@ -123,7 +122,7 @@ fn rollout_args(script: &Script, scenario: Scenario, stage: &Stage) -> RolloutAr
     RolloutArgs { wanted, yes: true, reason: Some("demo".to_owned()), ..RolloutArgs::default() }
 }
 
-/// The windows of a demo: the embedded Prometheus scrapes every second, and its counters lag one second behind.
+/// Short analysis windows. The embedded Prometheus scrapes every second, and its counters lag by one second.
 fn analysis(stage: &Stage) -> AnalysisFlags {
     AnalysisFlags {
         analyze: "cpu-throttling".parse().ok().map(|evaluator| vec![evaluator]),
@@ -141,7 +140,7 @@ fn analysis(stage: &Stage) -> AnalysisFlags {
 /// The embedded cluster of a demo, served on a loopback port.
 pub(super) struct Stage {
     pub(super) sandbox: Sandbox,
-    /// Serves as long as it lives.
+    /// The HTTP server, stopped on drop.
     served: Served,
     folder: PathBuf,
 }
@@ -162,7 +161,7 @@ impl Stage {
         Self::open(config, &manifest, 11, "deployment/web").await
     }
 
-    /// A cluster with so many ready pods of the Deployment `web`.
+    /// Starts a cluster and waits until the app `web` has `pods` ready pods.
     pub(super) async fn open(config: SandboxConfig, manifest: &str, pods: usize, what: &str) -> CommandResult<Self> {
         let failed = |what: &str| CommandError::say(Exit::Unexpected, format!("the embedded cluster {what}"));
         let sandbox = Sandbox::start(config).await;
@@ -185,7 +184,7 @@ impl Stage {
         &self.folder
     }
 
-    /// Waits until the pods have been scraped for one window: what was before has to be known too.
+    /// Waits for one lookback window of samples, which the analysis needs as its baseline.
     async fn gather_metrics(&self) {
         let wait = LOOKBACK + COLLECTION_LAG;
         say(&format!("The embedded Prometheus gathers metrics of the pods for {}s first.\n\n", wait.as_secs()));
@@ -199,7 +198,7 @@ impl Stage {
         pods.filter_map(|pod| pod["metadata"]["uid"].as_str().map(str::to_owned)).collect()
     }
 
-    /// Somebody applies the manifest with the new value: for the cluster nothing is new.
+    /// Applies a manifest with the adopted value, and checks that no pod is replaced.
     async fn apply_again(&self, before: &BTreeSet<String>) -> CommandResult<()> {
         say("\nSomebody writes the new value into the manifest now, and applies it:\n\n    \
              kubectl apply -f web.yaml\n\n");
@@ -212,7 +211,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Changes the container of the template.
+    /// Patches the template's container.
     async fn patch(&self, container: &str) -> CommandResult<()> {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         let body = format!(r#"{{"spec":{{"template":{{"spec":{{"containers":[{container}]}}}}}}}}"#);
@@ -222,7 +221,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Somebody applies the manifest from Git with a new image. It still says 100m.
+    /// Deploys a new image with the old CPU request, as a manifest from Git would.
     async fn deploy(&self) -> CommandResult<()> {
         say("\nSomebody deploys version 2 now. The manifest still asks for 100m:\n\n    \
              kubectl apply -f web.yaml\n\n");
@@ -253,7 +252,7 @@ impl Stage {
 
 impl Drop for Stage {
     fn drop(&mut self) {
-        // A folder that is left behind in the temporary folder does no harm.
+        // Best effort: a leftover temporary directory is harmless.
         let _ = std::fs::remove_dir_all(&self.folder);
     }
 }
@@ -268,7 +267,7 @@ async fn stop_scraping(sandbox: Sandbox) {
     }
 }
 
-/// Scales the other workload down once a pod has waited for room for a while.
+/// Scales down the other workload after a resize has been deferred for a few seconds.
 async fn make_room(sandbox: Sandbox) {
     let deferred = sandbox.wait_until(Duration::from_mins(2), |view| {
         view.list("pods", "shop").iter().any(|pod| pod["status"]["conditions"].to_string().contains("Deferred"))

@@ -1,4 +1,4 @@
-//! `demo --scenario fleet`: twelve workloads at once, one of which cannot live with its new values.
+//! `demo --scenario fleet`: twelve workloads, one of which crashes with its new values.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::error::CommandResult;
 use crate::sandbox::SandboxConfig;
 
 const WORKLOADS: usize = 12;
-/// The one that crashes.
+/// The index of the workload that crashes.
 const BAD: usize = 7;
 
 pub(super) async fn run(output: &OutputFlags) -> CommandResult {
@@ -47,7 +47,7 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
     ended("rollout", epilogue, exit, Exit::DoneExcept)
 }
 
-/// The manifests, the recommendations, and how many pods that is.
+/// The manifests, the recommendations and the total pod count.
 fn texts() -> (String, String, usize) {
     let mut manifest = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n".to_owned();
     let (mut report, mut pods) = (String::new(), 0);

@@ -1,4 +1,4 @@
-//! The stories that `demo` can tell: what each begins with, what is recommended, and how it has to end.
+//! The demo scenarios: initial state, recommendation and expected outcome.
 
 use clap::ValueEnum;
 
@@ -13,45 +13,45 @@ pub enum Scenario {
     Healthy,
     /// The request is larger than any node: rolled back and denied
     Infeasible,
-    /// A node is full: the run waits, and goes on when another workload makes room
+    /// A node is full: the run waits until another workload frees capacity
     Deferred,
     /// A pod crashes after its resize: rolled back and denied
     Crash,
     /// A lower memory limit suits the running pods but breaks startup: a trial pod catches it
     Startup,
-    /// A lower CPU limit throttles the pods: the analysis sees it twice, the run is rolled back and denied
+    /// A lower CPU limit throttles the pods: the analysis fails twice, so the run is rolled back and denied
     Throttled,
-    /// Prometheus stops scraping during the run: nothing can be told, so the run is held
+    /// Prometheus stops scraping during the run: the analysis is inconclusive, so the run is held
     NoData,
-    /// Three pods are evicted gracefully: two responders go first, and a budget is kept
+    /// Three pods are evicted gracefully, after two responders and within a disruption budget
     Evict,
-    /// Twelve workloads at once, one of which cannot live with the new values: the others go on
+    /// Twelve workloads are resized; one fails and the others continue
     Fleet,
-    /// The values get into the template at once, and no pod is replaced
+    /// The values are written to the template without replacing any pod
     Adopt,
-    /// The values are kept: a deploy of the old manifest with a new image carries them into the template
+    /// The values are persisted: deploying the old manifest with a new image adds them to the template
     Persist,
 }
 
-/// What a scenario is made of.
+/// A scenario's setup and narration.
 pub(super) struct Script {
     pub intro: &'static str,
     pub values: &'static str,
     pub nodes: Vec<NodeConfig>,
     /// The CPU limit of the pod template; empty for none.
     pub cpu_limit: &'static str,
-    /// Annotations of the pod template: knobs of the embedded kubelet.
+    /// Pod template annotations that control the embedded kubelet.
     pub annotations: &'static str,
-    /// How the rollout has to end.
+    /// The expected exit code of the rollout.
     pub expected: Exit,
     pub epilogue: &'static str,
 }
 
-/// What the pods use, and how late that is measured, in the stories in which a Prometheus is asked.
+/// CPU demand and metrics lag for the analysis scenarios.
 const MEASURED: &str = "{sandbox.kapr.dev/cpu-demand: 200m, sandbox.kapr.dev/metrics-lag: 1s}";
 
 impl Scenario {
-    /// What becomes of the values.
+    /// The scenario's `--persist` mode.
     pub(super) fn persist(self) -> Option<Persist> {
         match self {
             Self::Persist => Some(Persist::AdmissionOnNextPodTemplateChange),
@@ -60,14 +60,13 @@ impl Scenario {
         }
     }
 
-    /// Whether live signals are judged.
+    /// Whether the scenario uses `--analyze`.
     pub(super) const fn analyses(self) -> bool {
         matches!(self, Self::Throttled | Self::NoData)
     }
 
-    /// `None`: no rollout, a story of its own.
+    /// `None` for scenarios that have their own module.
     pub(super) fn script(self) -> Option<Script> {
-        // What most of them have in common.
         let usual = Script {
             intro: "",
             values: "app=requests.cpu=250m",
@@ -128,7 +127,7 @@ impl Scenario {
         })
     }
 
-    /// The stories in which new pods get the values, too.
+    /// The scenarios that persist the values.
     fn kept(self, usual: Script) -> Script {
         if self == Self::Adopt {
             return Script {
@@ -150,7 +149,7 @@ impl Scenario {
         }
     }
 
-    /// The stories in which a Prometheus is asked.
+    /// The scenarios that query Prometheus.
     fn analysed(self, usual: Script) -> Script {
         let usual = Script { cpu_limit: "400m", annotations: MEASURED, ..usual };
         if self == Self::NoData {

@@ -1,4 +1,4 @@
-//! What a reading command prints: a value as JSON or YAML, and the width that a table has.
+//! Output of read-only commands: JSON, YAML, jsonpath or text.
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
@@ -11,8 +11,8 @@ use crate::render::document::Document;
 use crate::render::jsonpath;
 use crate::render::text::{clean, fold_lines, json};
 
-/// Prints what was read: as the document that the format wants, or else as `text`, for people. That is told whether it may
-/// be wide, and how many columns there are; with nothing to show, it says so on stderr and is empty.
+/// Prints `value` in the selected format, or `text` for table formats. `text` receives whether `-o wide` is set and the
+/// terminal width. If there is nothing to show, it reports that on stderr and returns an empty string.
 pub fn show<'a, D: Into<Document<'a>>>(
     session: &Session,
     value: impl FnOnce() -> D,
@@ -24,7 +24,7 @@ pub fn show<'a, D: Into<Document<'a>>>(
     Ok(Exit::Done)
 }
 
-/// The value as the format wants it; `None` for the formats that are for people.
+/// Serializes the value. `None` for human-readable formats.
 pub fn document<'a, D: Into<Document<'a>>>(
     format: &OutputFormat,
     value: impl FnOnce() -> D,
@@ -42,13 +42,13 @@ pub fn document<'a, D: Into<Document<'a>>>(
     }
 }
 
-/// What a template adds between the values stays; the values may hold what a terminal obeys.
+/// Escapes control characters, except the tabs and newlines that a template may add.
 fn harmless(text: &str) -> String {
     let line = |line: &str| line.split('\t').map(clean).collect::<Vec<_>>().join("\t");
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// JSON with nothing in it that a terminal obeys.
+/// Serializes as JSON with terminal control characters escaped.
 fn escaped(value: &Document<'_>) -> String {
     let text = value.lines();
     if let Cow::Owned(escaped) = json(&text) { escaped } else { text }
@@ -56,12 +56,12 @@ fn escaped(value: &Document<'_>) -> String {
 
 pub fn yaml(value: &Document<'_>) -> CommandResult<String> {
     let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
-    // Where a text holds what a terminal could obey, the document is JSON with escapes, which is YAML too.
+    // If the YAML contains control characters, print escaped JSON, which is also valid YAML.
     let plain = text.lines().all(|line| clean(line) == line);
     Ok(if plain { text } else { escaped(value) })
 }
 
-/// Stdout for the summary of a run: a terminal gets it in lines of its width, a program as it is.
+/// The writer for a run's summary. Lines are wrapped only on a terminal.
 pub fn summary_out(format: &OutputFormat) -> Box<dyn Write + Send> {
     match (format, columns()) {
         (OutputFormat::Json, _) | (_, usize::MAX) => Box::new(io::stdout()),
@@ -69,7 +69,7 @@ pub fn summary_out(format: &OutputFormat) -> Box<dyn Write + Send> {
     }
 }
 
-/// Breaks lines between words. Takes whole lines, as a summary is written.
+/// Word-wraps stdout. Each write must consist of whole lines.
 struct Folded {
     columns: usize,
 }
@@ -85,7 +85,7 @@ impl Write for Folded {
     }
 }
 
-/// Columns of the terminal behind stdout; no limit where there is none, so that nothing is cut in a pipe.
+/// The width of stdout. Unlimited if it is not a terminal, so piped output is never truncated.
 pub fn columns() -> usize {
     if !io::stdout().is_terminal() {
         return usize::MAX;

@@ -1,4 +1,4 @@
-//! The examples below the help of a command, as kubectl has them. A test parses each of them.
+//! The kubectl-style examples in each command's help. A test parses all of them.
 
 pub(super) const ROLLOUT: &str = "Examples:
   # More CPU for the pods of a deployment: 10%, 25%, 50%, then all of them

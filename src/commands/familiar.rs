@@ -1,4 +1,4 @@
-//! What the verbs of other tools are called here. Similar letters alone would lead from `undo` to `sandbox`.
+//! Suggestions for verbs from other tools. Edit distance alone would suggest `sandbox` for `undo`.
 
 use std::ffi::OsString;
 
@@ -10,7 +10,7 @@ pub(super) const UNDO: &str = "`kubectl kapr rollback` takes the last run back";
 const PAUSE: &str = "Ctrl-C stops a run where it is, and `kubectl kapr resume` goes on with it";
 const ROLLOUT: &str = "`kubectl kapr rollout` resizes the pods of a workload";
 
-/// Verbs of kubectl and of other tools, and what does the same.
+/// Verbs of kubectl and other tools, with their kapr equivalents.
 const VERBS: &[(&str, &str)] = &[
     ("undo", UNDO),
     ("revert", UNDO),
@@ -30,10 +30,10 @@ const VERBS: &[(&str, &str)] = &[
     ("delete", "`kubectl kapr evict` makes pods leave"),
 ];
 
-/// What `kubectl rollout` only shows is a command of its own here.
+/// The read-only `kubectl rollout` subcommands, which are top-level commands in kapr.
 const SHOWN: [&str; 2] = ["status", "history"];
 
-/// `status deployment/web` for `rollout status deployment/web`: the words without `rollout`, where it may be meant like that.
+/// Rewrites `rollout status …` to `status …`, and likewise for `history`. `None` if that does not apply.
 pub fn without_rollout(words: &[OsString], read: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
     let is_meant = match read.map(|cli| &cli.command) {
         Ok(Command::Rollout(args)) => args.wanted.source.workload.first().is_some_and(|word| SHOWN.contains(&&**word)),
@@ -45,7 +45,7 @@ pub fn without_rollout(words: &[OsString], read: Result<&Cli, &clap::Error>) -> 
     Some([&words[..at], &words[at + 1..]].concat())
 }
 
-/// The error with the right advice where a verb is one of another tool.
+/// Replaces clap's suggestion if the unknown subcommand is another tool's verb.
 pub fn with_tip(mut error: clap::Error) -> clap::Error {
     if error.kind() != ErrorKind::InvalidSubcommand {
         return error;

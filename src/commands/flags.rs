@@ -1,5 +1,4 @@
-//! The flags every command shares: kubectl's connection flags and the output flags, as they were typed.
-//! May not: do I/O, read the environment, or decide what a value means for one command.
+//! The global flags: kubectl's connection flags and the output flags. Parsing only, with no I/O.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -15,17 +14,17 @@ use crate::cluster::FIELD_MANAGER;
 use crate::cluster::connect::{ConnectOptions, Impersonation};
 use crate::render::mode::{ColorFlag, ProgressFlag};
 
-/// clap goes on with the heading of the options before; what is used every day stands together, without one.
+/// Resets the help heading, which clap otherwise carries over, so that common flags appear under "Options".
 pub const OWN: Resettable<Str> = Resettable::Reset;
-/// Flags of every command come after its own.
+/// Sorts global flags after a command's own.
 const LATE: usize = 100;
 
-// kubectl's connection flags, accepted before and after the subcommand. `-h` shows the one that is used every day. Not a doc comment: clap would make it the help
-// text of the command that flattens this.
+// kubectl's connection flags, accepted before or after the subcommand. `-h` shows only --namespace. This is not a doc
+// comment, because clap would use it as the help text of the command that flattens it.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Connection options")]
 pub struct KubeFlags {
-    /// Set for commands that promise to change nothing.
+    /// Set for read-only commands.
     #[arg(skip)]
     pub is_read_only: bool,
     /// Path to the kubeconfig file to use for CLI requests
@@ -86,14 +85,13 @@ pub struct KubeFlags {
     /// If true, opt-out of response compression for all requests to the server
     #[arg(long, global = true, hide_short_help = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub disable_compression: Option<bool>,
-    /// Name of the manager used to track field ownership. Without it, what is written to workloads themselves belongs to
-    /// `kapr`
+    /// Name of the manager used to track field ownership. By default, writes to workloads use `kapr`
     #[arg(long, global = true, hide_short_help = true, value_name = "NAME", default_value = FIELD_MANAGER)]
     pub field_manager: String,
 }
 
 impl KubeFlags {
-    /// The connection these flags ask for. Empty strings count as not given, as in kubectl.
+    /// Converts the flags. As in kubectl, an empty string counts as unset.
     pub fn connect_options(&self) -> ConnectOptions {
         let text = |value: &Option<String>| value.clone().filter(|text| !text.is_empty());
         let path = |value: &Option<PathBuf>| value.clone().filter(|path| !path.as_os_str().is_empty());
@@ -122,7 +120,7 @@ impl KubeFlags {
     }
 }
 
-// How a command writes; accepted before and after the subcommand.
+// The output flags, accepted before or after the subcommand.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Output options")]
 pub struct OutputFlags {
@@ -135,7 +133,7 @@ pub struct OutputFlags {
     /// How to show progress on stderr
     #[arg(long, global = true, hide_short_help = true, value_name = "MODE", value_parser = one_of(&ProgressFlag::ALL), default_value = "auto")]
     pub progress: ProgressFlag,
-    /// Number for the log level verbosity: -v, -vv or -v=N; from 6 on each request is logged
+    /// Number for the log level verbosity: -v, -vv or -v=N; 6 and above logs each request
     #[arg(
         short = 'v',
         long = "v",
@@ -157,12 +155,12 @@ impl OutputFlags {
     }
 }
 
-/// Takes one of the named values.
+/// A parser for one of the named values.
 fn one_of<T: Copy + Send + Sync + 'static>(all: &'static [(&'static str, T)]) -> impl TypedValueParser<Value = T> {
     choice(all.iter().map(|(name, value)| (PossibleValue::new(*name), *value)))
 }
 
-/// Takes one of the values that are shown, by its name.
+/// A parser that maps each possible value to a `T`.
 pub fn choice<T: Copy + Send + Sync + 'static>(
     all: impl IntoIterator<Item = (PossibleValue, T)>,
 ) -> impl TypedValueParser<Value = T> {
@@ -173,10 +171,10 @@ pub fn choice<T: Copy + Send + Sync + 'static>(
     })
 }
 
-/// How `jsonpath` is written.
+/// The `jsonpath` format as shown in help and errors.
 pub const JSONPATH: &str = "jsonpath=TEMPLATE";
 
-/// The value of `-o`. Each command refuses what it does not offer with [`OutputFormat::expect_one_of`].
+/// The value of `-o`. Each command rejects unsupported formats with [`OutputFormat::expect_one_of`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum OutputFormat {
     #[default]
@@ -185,14 +183,14 @@ pub enum OutputFormat {
     Json,
     Yaml,
     Name,
-    /// The template behind `jsonpath=`, without that prefix.
+    /// The template after `jsonpath=`.
     JsonPath(String),
-    /// Of `report` only, like the next one.
+    /// Like `Markdown`, supported only by `report`.
     Html,
     Markdown,
 }
 
-/// What is offered by more than one command.
+/// The formats supported by more than one command.
 const COMMON: [&str; 6] = ["table", "wide", "json", "yaml", "name", JSONPATH];
 
 impl OutputFormat {
@@ -210,7 +208,7 @@ impl OutputFormat {
         }
     }
 
-    /// Refuses the formats of `report`, as any other that is not known.
+    /// Rejects the formats that only `report` supports.
     pub fn expect_common(&self) -> Result<(), String> {
         match self {
             Self::Html | Self::Markdown => Err(unknown_format(self.name(), &COMMON)),
@@ -218,7 +216,7 @@ impl OutputFormat {
         }
     }
 
-    /// Refuses a format that the command does not offer, with the allowed ones, in kubectl's words.
+    /// Rejects an unsupported format with kubectl's error message.
     pub fn expect_one_of(&self, allowed: &[&str]) -> Result<(), String> {
         if allowed.contains(&self.name()) { Ok(()) } else { Err(unknown_format(self.name(), allowed)) }
     }
@@ -286,7 +284,7 @@ impl Default for RequestTimeout {
 impl FromStr for RequestTimeout {
     type Err = String;
 
-    /// A Go duration, or a whole number of seconds as kubectl also takes it; zero means no timeout.
+    /// Parses a Go duration or, as kubectl does, whole seconds. Zero means no timeout.
     fn from_str(text: &str) -> Result<Self, String> {
         let duration = match text.parse::<u64>() {
             Ok(seconds) => Duration::from_secs(seconds),

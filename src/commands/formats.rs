@@ -1,14 +1,14 @@
-//! Which formats `-o` takes in each command: the help lists them, and the command refuses the others.
+//! The `-o` formats of each command, for help and validation.
 
 use super::flags::{JSONPATH, OutputFormat};
 use crate::error::{CommandError, CommandResult};
 
-/// Commands that change something, and say so line by line.
+/// Formats of mutating commands, which stream events.
 const WORK: &[&str] = &["table", "wide", "json"];
-/// Commands that print one document.
+/// Formats of commands that print one document.
 const DOCUMENT: &[&str] = &["table", "wide", "json", "yaml", JSONPATH];
 
-/// By the words of the command. What is not here takes no notice of `-o`.
+/// Formats by command path. Commands that are not listed ignore `-o`.
 const FORMATS: &[(&str, &[&str])] = &[
     ("rollout", WORK),
     ("resume", WORK),
@@ -38,7 +38,7 @@ pub fn of(command: &str) -> &'static [&'static str] {
     FORMATS.iter().find(|(name, _)| *name == command).map_or(&[], |(_, formats)| formats)
 }
 
-/// Refuses a format that the command does not print.
+/// Rejects a format that the command does not support.
 pub fn expect(output: &OutputFormat, command: &str) -> CommandResult<()> {
     output.expect_one_of(of(command)).map_err(CommandError::usage)
 }

@@ -1,15 +1,14 @@
-//! What `-h` and `--help` show of a command: what it does, examples, then its flags. `-h` fits on a screen where a command
-//! has many flags.
+//! The layout of `-h` and `--help`: description, examples, then flags. `-h` fits on one screen.
 
 use clap::builder::Resettable;
 use clap::{Arg, Command};
 
 use super::formats;
 
-/// Whoever opens the help wants to see first what to type.
+/// The help template, with examples before usage and flags.
 const PAGE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
-/// The flags that `-h` shows of commands that have too many for a screen. `--help` has them all.
+/// The flags that `-h` shows for commands with too many for one screen. `--help` shows all.
 const DAILY: &[(&str, &[&str])] = &[
     ("rollout", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "yes", "dry_run", OUTPUT]),
     ("plan", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "exit_code", OUTPUT]),
@@ -19,7 +18,7 @@ const DAILY: &[(&str, &[&str])] = &[
 
 const OUTPUT: &str = "output";
 
-/// The command tree with the help of its commands.
+/// Applies the help layout to every subcommand.
 pub fn shaped(command: Command) -> Command {
     let output = command.get_arguments().find(|arg| arg.get_id() == OUTPUT).cloned();
     command.mut_subcommands(|below| {
@@ -42,13 +41,13 @@ fn shape(command: Command, path: &str, output: Option<&Arg>) -> Command {
     })
 }
 
-/// `-o` with the formats of this command; clap does not put the general one beside it.
+/// A copy of `-o` that lists this command's formats. It overrides the global flag.
 fn of_command(output: &Arg, path: &str) -> Arg {
     let formats = formats::of(path);
     output.clone().hide(formats.is_empty()).help(format!("Format: {}", formats.join(", ")))
 }
 
-/// The examples stand before the flags; `-h` has the first of them.
+/// Moves the examples before the flags. `-h` shows only the first.
 fn examples_first(command: Command) -> Command {
     let Some(examples) = command.get_after_help().map(ToString::to_string) else { return command };
     let first = examples.split("\n\n").next().unwrap_or_default().to_owned();

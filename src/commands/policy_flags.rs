@@ -1,4 +1,4 @@
-//! The settings of a run as flags; what is not given is left to the file, then to the default.
+//! The run policy flags. An unset flag falls back to the recommendation file, then to the default.
 
 use std::time::Duration;
 
@@ -18,50 +18,50 @@ use crate::core::startup::StartupMode;
 pub struct PolicyFlags {
     /// Pods after each step [default: 10%,25%,50%,100%]
     ///
-    /// Shares of the eligible pods such as 25%, or numbers of pods such as 3, one after the other.
+    /// A comma-separated list of percentages of the eligible pods, such as 25%, or pod counts, such as 3.
     #[arg(long, help_heading = OWN, value_name = "SHARES")]
     pub steps: Option<Steps>,
     /// How long to wait after each step [default: 1m]
     #[arg(long, help_heading = OWN, value_name = "DURATION", value_parser = parse_duration)]
     pub pause: Option<Duration>,
-    /// How long the pods of a step must have been ready without a break [default: 10s]
+    /// How long the pods of a step must stay ready [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub min_ready: Option<Duration>,
-    /// Pods that may be on their way to the new values at the same time; at most 10 of them on a node [default: 10000]
+    /// Maximum number of resizes in flight; at most 10 per node [default: 10000]
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     pub max_in_flight: Option<usize>,
-    /// Pods that may be restarting at the same time, where `resizePolicy` says `RestartContainer` [default: 1]
+    /// Maximum number of pods restarting at once, when `resizePolicy` is `RestartContainer` [default: 1]
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     pub max_unavailable: Option<usize>,
-    /// A pod that is not at target this long after its patch fails the run [default: 5m]
+    /// Fail the run if a pod does not reach the target this long after its patch [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     pub resize_timeout: Option<Duration>,
-    /// A pod whose resize stays Deferred for this long fails the run [default: 10m]
+    /// Fail the run if a resize stays Deferred for this long [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub deferred_timeout: Option<Duration>,
     /// What to do with a pod that stays Deferred [default: fail]
     #[arg(long, value_name = "ACTION", value_parser = on_deferred())]
     pub on_deferred: Option<OnDeferred>,
-    /// What to do with a pod whose node can never give it the values [default: fail]
+    /// What to do with a pod whose resize is Infeasible [default: fail]
     #[arg(long, value_name = "ACTION", value_parser = on_infeasible())]
     pub on_infeasible: Option<OnInfeasible>,
-    /// Take changes that cannot be undone in place
+    /// Allow changes that cannot be undone in place
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub allow_one_way: Option<bool>,
-    /// Grow pods also where the scheduler ends pods of lower priority to make room, as it does from Kubernetes 1.38 on
+    /// Allow resizes that preempt lower-priority pods (Kubernetes 1.38 and later)
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub allow_preemption: Option<bool>,
-    /// Leave pods of older templates alone
+    /// Skip pods from older templates
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub only_current: Option<bool>,
-    /// Begin only where a Prometheus knows what the containers used in this time, and no new memory limit is below it
+    /// Require this much usage history in Prometheus, and refuse memory limits below the usage in that period
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     pub require_history: Option<Duration>,
-    /// What keeps the validated values: `adopt` writes them into the pod template and replaces no pod; the others wait for its
-    /// next change, and with `pods` new pods get them until then [default: none]
+    /// How to persist the validated values: `adopt` writes them to the pod template without replacing pods; the other
+    /// modes wait for the next template change, and `pods` also applies them to new pods until then [default: none]
     #[arg(long, value_name = "MODE", value_parser = persist())]
     pub persist: Option<Persist>,
-    /// With --persist: warn whoever changes the workload with kubectl
+    /// With --persist: warn users who change the workload with kubectl
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub persist_warn: Option<bool>,
     /// Check that a new pod can start with the values

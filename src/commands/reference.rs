@@ -1,6 +1,4 @@
-//! The files that are generated from the code: the command reference, the exit codes, the RBAC roles, the manual pages
-//! and the completion scripts.
-//! Takes the command tree as an argument, so that it knows no command.
+//! The generator of the command reference, exit codes, RBAC roles, man pages and completion scripts.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,10 +12,10 @@ use super::completion;
 use crate::cluster::rights::reference_yaml;
 use crate::core::exit;
 
-/// Where the manual pages are.
+/// The man page directory.
 const MANUAL: &str = "docs/man";
 
-/// Write the generated files of the repository
+/// Regenerate the repository's generated files
 #[derive(Args, Clone, Debug)]
 #[command(hide = true)]
 pub struct ReferenceArgs {
@@ -26,7 +24,7 @@ pub struct ReferenceArgs {
     pub dir: PathBuf,
 }
 
-/// Writes every generated file, and removes manual pages of commands that are no more. Returns what was written.
+/// Writes all generated files and removes obsolete man pages. Returns the written paths.
 pub fn run(args: &ReferenceArgs, command: Command) -> io::Result<Vec<PathBuf>> {
     let files = generated(command)?;
     for path in strange_pages(&files, &args.dir) {
@@ -45,10 +43,10 @@ pub fn run(args: &ReferenceArgs, command: Command) -> io::Result<Vec<PathBuf>> {
     Ok(written)
 }
 
-/// Where the completion scripts are.
+/// The completion script directory.
 const COMPLETIONS: &str = "completions";
 
-/// The generated files, by their path below the root of the repository.
+/// The generated files, by path relative to the repository root.
 pub fn generated(command: Command) -> io::Result<BTreeMap<PathBuf, String>> {
     let mut files = BTreeMap::from([
         (PathBuf::from("docs/cli-reference.md"), cli_reference(command.clone())),
@@ -66,7 +64,7 @@ pub fn generated(command: Command) -> io::Result<BTreeMap<PathBuf, String>> {
     Ok(files)
 }
 
-/// Which files below `root` are not what the code would write. For the test that keeps them fresh.
+/// The generated files under `root` that are missing, outdated or obsolete.
 pub fn stale(command: Command, root: &Path) -> io::Result<Vec<PathBuf>> {
     let files = generated(command)?;
     let mut stale = strange_pages(&files, root);
@@ -79,7 +77,7 @@ pub fn stale(command: Command, root: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(stale)
 }
 
-/// Manual pages of commands that are no more.
+/// Man pages of commands that no longer exist.
 fn strange_pages(files: &BTreeMap<PathBuf, String>, root: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(root.join(MANUAL)).into_iter().flatten().flatten();
     let paths = entries.map(|entry| Path::new(MANUAL).join(entry.file_name()));
@@ -87,7 +85,7 @@ fn strange_pages(files: &BTreeMap<PathBuf, String>, root: &Path) -> Vec<PathBuf>
 }
 
 fn add_pages(command: &Command, files: &mut BTreeMap<PathBuf, String>) -> io::Result<()> {
-    // A manual page leaves out the help of options that `-h` does not show.
+    // clap_mangen omits the help of options that are hidden from `-h`.
     let examples = command.get_before_long_help().cloned();
     let page = command.clone().mut_args(|arg| arg.hide_short_help(false)).after_help(Resettable::from(examples));
     let page = clap_mangen::Man::new(page);
@@ -102,7 +100,7 @@ fn shown(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|below| !below.is_hide_set() && below.get_name() != "help")
 }
 
-/// One section for each command; the flags that all of them take come once, at the end.
+/// The Markdown reference: one section per command, then the global flags.
 pub fn cli_reference(command: Command) -> String {
     let mut command = command.disable_help_subcommand(true);
     command.build();
@@ -136,7 +134,7 @@ fn add_section(command: &Command, level: usize, text: &mut String) {
         }
     }
     if let Some(more) = command.get_before_long_help() {
-        // The first line says what follows; the rest is to be copied.
+        // The first line is a heading; the rest is a code block.
         let more = more.to_string();
         let (head, lines) = more.split_once('\n').unwrap_or((&more, ""));
         push(text, format_args!("\n{head}\n\n```\n{lines}\n```\n"));
@@ -171,7 +169,7 @@ fn add_argument(arg: &Arg, text: &mut String) {
     text.push('\n');
 }
 
-/// The paragraphs of a help text in one line. The first is a heading without a full stop.
+/// Joins a help text's paragraphs into one line. The first paragraph has no final period.
 fn sentences(help: &str) -> String {
     let paragraphs = help.split("\n\n").map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "));
     paragraphs.collect::<Vec<_>>().join(". ")

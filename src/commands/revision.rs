@@ -1,4 +1,4 @@
-//! `kubectl kapr revision`: the identity of a recommendation, computed without a cluster.
+//! `kubectl kapr revision`: a recommendation's content hash, computed offline.
 
 use clap::Args;
 
@@ -11,12 +11,12 @@ use crate::source::Here;
 
 /// Print the revision of a recommendation
 ///
-/// The same on every machine, computed from the file alone.
+/// The revision is a hash of the recommendation, so it is the same on every machine.
 #[derive(Args, Clone, Debug, Default)]
 pub struct RevisionArgs {
     #[command(flatten)]
     pub wanted: WantedArgs,
-    /// Print the text that the revision is the SHA-256 of
+    /// Print the canonical text whose SHA-256 is the revision
     #[arg(long, help_heading = super::flags::OWN)]
     pub canonical: bool,
 }

@@ -1,4 +1,4 @@
-//! Where a command speaks while it works: one reporter, shared by the work, the ticks and the signals.
+//! A reporter shared by a command, its redraw timer and its signal handler.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ use crate::render::{Reporter, TICK};
 pub struct Screen<E = Event> {
     reporter: Arc<Mutex<Box<dyn Reporter<E>>>>,
     clock: SystemClock,
-    /// The cluster is part of this process.
+    /// Whether the cluster runs inside this process.
     is_embedded: bool,
 }
 
@@ -27,7 +27,7 @@ impl<E: 'static> Screen<E> {
         Self { reporter: Arc::new(Mutex::new(reporter)), clock, is_embedded: false }
     }
 
-    /// For a cluster that ends with this process.
+    /// Marks the cluster as ending with this process.
     #[must_use]
     pub fn embedded(self, is_embedded: bool) -> Self {
         Self { is_embedded, ..self }
@@ -37,7 +37,7 @@ impl<E: 'static> Screen<E> {
         self.is_embedded
     }
 
-    /// The reporter, also after a panic elsewhere: it still has to give the terminal back.
+    /// Locks the reporter. Poisoning is ignored, because it must still restore the terminal after a panic.
     pub fn lock(&self) -> MutexGuard<'_, Box<dyn Reporter<E>>> {
         self.reporter.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -46,12 +46,12 @@ impl<E: 'static> Screen<E> {
         self.lock().event(at, event);
     }
 
-    /// Something that happens now.
+    /// Reports an event with the current time.
     pub fn tell(&self, event: &E) {
         self.event(self.clock.now(), event);
     }
 
-    /// Lets time pass on the screen while the work goes on.
+    /// Redraws periodically while `work` runs.
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> T {
         let screen = self.clone();
         let ticking = tokio::spawn(async move {

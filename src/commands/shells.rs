@@ -1,5 +1,4 @@
-//! How shells and kubectl are answered on Tab: names first, and flags where one is being typed or nothing else is there, as
-//! kubectl does it.
+//! Completion adapters for shells and kubectl. As in kubectl, flags are offered only if there are no other candidates.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -8,11 +7,11 @@ use std::path::Path;
 use clap::Command;
 use clap_complete::env::{Bash, EnvCompleter, Fish, Powershell, Shells, Zsh};
 
-/// Whoever may ask.
+/// The supported completion clients.
 pub const SHELLS: Shells<'static> =
     Shells(&[&NamesFirst(Bash), &NamesFirst(Zsh), &NamesFirst(Fish), &NamesFirst(Powershell), &Kubectl]);
 
-/// A shell of clap's without the sixty flags behind two names.
+/// Wraps a clap completer so that flags do not crowd out names.
 struct NamesFirst<S>(S);
 
 impl<S: EnvCompleter> EnvCompleter for NamesFirst<S> {
@@ -48,17 +47,18 @@ impl<S: EnvCompleter> EnvCompleter for NamesFirst<S> {
     }
 }
 
-/// The candidates that are no flags, if there are any. bash separates them with a vertical tab, the others with lines.
+/// Drops flags if there are other candidates. bash separates candidates with a vertical tab, other shells with
+/// newlines.
 fn names_first(all: &str) -> String {
     let candidates = all.split_inclusive(['\n', '\u{b}']);
     let names = candidates.filter(|one| !one.starts_with('-')).collect::<String>();
     if names.trim().is_empty() { all.to_owned() } else { names }
 }
 
-/// kubectl reads lines of `value<TAB>description`, and in the last one what its shell shall do with them.
+/// kubectl's protocol: lines of `value<TAB>description`, then a directive for the shell.
 struct Kubectl;
 
-/// From cobra, which kubectl is made with: `ShellCompDirective…`.
+/// cobra's `ShellCompDirective` bits.
 const NO_SPACE: u8 = 2;
 const NO_FILES: u8 = 4;
 const KEEP_ORDER: u8 = 32;
@@ -92,7 +92,7 @@ impl EnvCompleter for Kubectl {
 
 fn directive(candidates: &str) -> u8 {
     let mut values = candidates.lines().filter_map(|line| line.split('\t').next());
-    // Something follows right behind `app=` and `folder/`.
+    // No space after `app=` or `folder/`, which the user continues.
     let goes_on = values.any(|value| value.ends_with(['=', '/']));
     NO_FILES | KEEP_ORDER | if goes_on { NO_SPACE } else { 0 }
 }

@@ -1,4 +1,4 @@
-//! Signals: the first one asks the work to stop safely, the second one stops at once.
+//! Signal handling: the first signal requests a graceful stop, and the second exits immediately.
 
 use std::time::Duration;
 
@@ -8,8 +8,7 @@ use super::screen::Screen;
 use super::session::tell;
 use crate::render::text::clean;
 
-/// Tells the work of the first signal, with a notice for people. The second one ends this process at once, with these
-/// last words.
+/// On the first signal, reports `notice` and calls `stop`. On the second, prints `last_words` and exits.
 pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), last_words: String) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
@@ -22,35 +21,35 @@ pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce
     end(&screen, second, &last_words)
 }
 
-/// What a signal leaves of an embedded cluster: nothing that a safe stop could save.
+/// The exit message for an embedded cluster, where a graceful stop has nothing to save.
 const GONE: &str = "stopped; the embedded cluster was part of this process and is gone, and no other one was touched";
 
-/// Ends the process of a demo at a signal, also while no run listens.
+/// Exits the demo on a signal, even between runs.
 pub async fn end_with_the_cluster() {
     let Ok(mut signals) = Signals::listen() else { return };
     let signal = signals.next().await;
-    // A run that is being shown gives the terminal back, and says the same.
+    // Give an active run time to restore the terminal and exit first.
     tokio::time::sleep(Duration::from_millis(200)).await;
     leave(signal, GONE)
 }
 
 fn end<E: 'static>(screen: &Screen<E>, signal: i32, last_words: &str) -> ! {
-    // The lock is kept so that nobody draws over the last words.
+    // Hold the lock, so that nothing draws over the exit message.
     let mut reporter = screen.lock();
     let _ = reporter.finish();
     leave(signal, last_words)
 }
 
-/// Ends the process as a signal does.
+/// Prints a message and exits with the signal's exit code.
 pub(super) fn leave(signal: i32, last_words: &str) -> ! {
     tell(&format!("{}\n", clean(last_words)));
     std::process::exit(128 + if signal == 1 { 15 } else { signal })
 }
 
-/// So soon after another one a signal is no new wish: `timeout` sends its own to the process and to the whole group.
+/// Signals within this interval count as one, because `timeout` signals both the process and its group.
 const ONE_WISH: Duration = Duration::from_millis(500);
 
-/// The signals that end a process, as wishes of a person.
+/// A debounced stream of termination signals.
 pub(super) struct Signals {
     source: Source,
     last: Option<Instant>,
@@ -61,7 +60,7 @@ impl Signals {
         Ok(Self { source: Source::listen()?, last: None })
     }
 
-    /// The number of the next signal that is a wish of its own.
+    /// Waits for the next signal and returns its number.
     pub(super) async fn next(&mut self) -> i32 {
         loop {
             let signal = self.source.next().await;

@@ -1,5 +1,5 @@
-//! Stderr, which two may want at once: the live view that is drawn on it, and a credential plugin that asks a person or
-//! shows where to log in. The plugin comes first; the view is taken away, and drawn again below what was said.
+//! Sharing of stderr between the live view and a credential plugin. While the plugin runs, the view is cleared; it is
+//! then redrawn below the plugin's output.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,7 @@ pub struct Terminal(Arc<Mutex<State>>);
 
 struct State {
     to: Box<dyn Write + Send>,
-    /// There is a view on it.
+    /// Whether a view is on screen.
     drawn: bool,
     lent: bool,
 }
@@ -31,11 +31,11 @@ impl Terminal {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives the terminal to somebody else, or takes it back.
+    /// Suspends or resumes the live view.
     pub fn lend(&self, lent: bool) {
         let mut state = self.lock();
         if lent && state.drawn {
-            // A terminal that went away needs nothing.
+            // Write errors mean that the terminal is gone, so there is nothing to restore.
             let _ = state.to.write_all(RESTORE.as_bytes()).and_then(|()| state.to.flush());
             state.drawn = false;
         }
@@ -43,7 +43,7 @@ impl Terminal {
     }
 }
 
-/// For the live view, which writes each time all there is to see: what comes while the terminal is lent is left out.
+/// Writes are dropped while suspended. This is safe, because the live view always writes whole frames.
 impl Write for Terminal {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         let mut state = self.lock();
@@ -68,7 +68,7 @@ mod tests {
     use crate::render::sink::Sink;
     use crate::render::{Reporter as _, TICK};
 
-    /// A terminal on which a view is drawn while a plugin writes past it.
+    /// An emulated terminal that the view and a plugin both write to.
     #[derive(Clone)]
     struct Screen(Arc<Mutex<vt100::Parser>>);
 

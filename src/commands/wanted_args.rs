@@ -1,4 +1,4 @@
-//! Where the numbers come from: `-f`, `--set` and `--from`, the same for `rollout`, `plan` and `revision`.
+//! The recommendation flags `-f`, `--set` and `--from`, shared by `rollout`, `plan` and `revision`.
 
 use std::io::{self, Read};
 use std::sync::{Mutex, PoisonError};
@@ -24,13 +24,13 @@ use crate::render::text::clean;
 use crate::source::set::names_no_container;
 use crate::source::{Here, Origin, Sources, Wanted, document, from_set, load};
 
-/// The recommendation itself.
+/// The source of the recommendations.
 #[derive(Args, Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag, or a word of the command that reads, of its own")]
 pub struct SourceArgs {
     /// The workload, such as deployment/web
     ///
-    /// As TYPE/NAME or TYPE NAME. With -f, the recommendation names it.
+    /// As TYPE/NAME or TYPE NAME. Optional with -f, because the recommendation names it.
     #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
     pub workload: Vec<String>,
     /// File, directory, URL or - with recommendations
@@ -38,27 +38,27 @@ pub struct SourceArgs {
     /// May be repeated.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
     pub filename: Vec<String>,
-    /// Look into the folders of a directory given with -f too
+    /// Process the directory used in -f, --filename recursively
     #[arg(short = 'R', long)]
     pub recursive: bool,
-    /// Take the numbers from an autoscaler, as vpa/NAME
+    /// Read the values from an autoscaler, as vpa/NAME
     ///
-    /// From the recommendation of a VerticalPodAutoscaler in the cluster.
+    /// Uses the recommendation of a VerticalPodAutoscaler in the cluster.
     #[arg(long, value_name = "TYPE/NAME")]
     pub from: Option<String>,
     /// New values: requests.cpu=250m,limits.memory=256Mi
     ///
-    /// Where there are several containers, the name of one comes first: app=requests.cpu=250m. May be repeated, for other
-    /// containers.
+    /// If the workload has several containers, prefix the container name: app=requests.cpu=250m. Repeat the flag for
+    /// each container.
     #[arg(long, value_name = "VALUES", add = clap_complete::ArgValueCompleter::new(super::candidates::values))]
     pub set: Vec<String>,
-    /// Refuse a report or a list of which something would be left out
+    /// Fail instead of skipping unusable entries of a report or list
     #[arg(long)]
     pub strict: bool,
-    /// Somebody else compares the containers with those that the workload has.
+    /// Whether the caller validates container names against the workload.
     #[arg(skip)]
     pub checked: bool,
-    /// Says nothing of what is left out: that was said before.
+    /// Suppresses notices about skipped entries, which were already printed.
     #[arg(skip)]
     pub quiet: bool,
 }
@@ -72,12 +72,12 @@ pub struct WantedArgs {
 }
 
 impl SourceArgs {
-    /// Whether a recommendation is named at all.
+    /// Whether no source was given.
     pub fn is_empty(&self) -> bool {
         self.filename.is_empty() && self.set.is_empty() && self.from.is_none()
     }
 
-    /// Reads the sources. At least one recommendation comes back. With a session a tool's advice is fitted to the workload.
+    /// Loads at least one recommendation. With a session, a recommender's output is fitted to the workload.
     pub async fn read(&self, here: &Here, session: Option<&Session>) -> CommandResult<Vec<Wanted>> {
         let namespace = &here.namespace;
         let named = if self.workload.is_empty() { None } else { Some(parse(&self.workload, namespace)?) };
@@ -152,7 +152,7 @@ impl SourceArgs {
     }
 }
 
-/// The values of `--set`, each with its container: where the workload has one, it needs no name.
+/// Adds the container name to `--set` values that omit it, if the workload has only one container.
 async fn named_values(set: &[String], workload: &WorkloadRef, session: Option<&Session>) -> CommandResult<Vec<String>> {
     let Some(nameless) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
     let Some(session) = session else {
@@ -160,7 +160,7 @@ async fn named_values(set: &[String], workload: &WorkloadRef, session: Option<&S
             format!("--set {nameless:?} names no container, and this command asks no cluster which one it is");
         return Err(CommandError::usage(sentence).hint(format!("with the container app: --set app={nameless}")));
     };
-    // Says what is wrong where there is no such workload.
+    // Fails with a helpful error if the workload does not exist.
     session.workload(workload).await?;
     let containers = names::containers(&session.connection, workload).await?;
     let [only] = containers.as_slice() else {
@@ -172,7 +172,7 @@ async fn named_values(set: &[String], workload: &WorkloadRef, session: Option<&S
     Ok(set.iter().map(named).collect())
 }
 
-/// Standard input from its beginning: it comes once, and each cluster reads the same recommendations.
+/// Replays standard input from the start, so that each cluster reads the same recommendations.
 #[derive(Default)]
 struct Piped {
     read: usize,
@@ -194,7 +194,7 @@ impl Read for Piped {
     }
 }
 
-/// The object goes through the same reader as a file of it.
+/// Loads `--from`, with the same parser as for files.
 async fn from_cluster(from: &str, namespace: &str, session: Option<&Session>) -> CommandResult<Vec<Wanted>> {
     const TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "verticalpodautoscalers"];
     let name = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_name(name, 253));
@@ -212,7 +212,7 @@ async fn from_cluster(from: &str, namespace: &str, session: Option<&Session>) ->
         CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))
             .hint(format!("kubectl get vpa -n {namespace}"))
     })?;
-    // Its place in one long line of JSON would tell nobody anything.
+    // Omit the position, which is meaningless in a single line of JSON.
     let refused = |why: &str| CommandError::refused(format!("vpa/{name}: {why}"));
     let found = document::read(&format!("vpa/{name}"), &text, namespace);
     let found = found.map_err(|complaint| refused(complaint.sentence()))?;
@@ -222,7 +222,7 @@ async fn from_cluster(from: &str, namespace: &str, session: Option<&Session>) ->
     }
 }
 
-/// Fits a tool's advice to the containers that the workload has, and to what its namespace allows them.
+/// Fits a recommender's output to the workload's containers and the namespace's `LimitRange`s.
 async fn fit(one: &mut Wanted, session: &Session, say: fn(&str)) -> CommandResult<()> {
     let Some(advice) = one.advice.take() else { return Ok(()) };
     let workload = session.workload(&one.recommendation.workload).await?;
@@ -250,7 +250,7 @@ async fn fit(one: &mut Wanted, session: &Session, say: fn(&str)) -> CommandResul
     }
     let mut advised = advised.clone();
     if advice.fits_range {
-        // Who may not read it is told by the dry run of a resize what does not fit.
+        // If the range is unreadable, the server dry run reports violations instead.
         let range = session.cluster.limit_range(&reference.namespace).await.unwrap_or_default();
         have = range.completed(&have);
         let (fitted, changed) = range.fit(&advised, &have, &advice.limits_follow);
@@ -268,7 +268,7 @@ async fn fit(one: &mut Wanted, session: &Session, say: fn(&str)) -> CommandResul
     Ok(())
 }
 
-/// Leaves to autoscalers what they measure, and names it. Refuses what has nothing else.
+/// Drops and reports the requests that an HPA scales on. Fails if nothing remains.
 async fn leave_to_scalers(
     session: &Session,
     origin: &Origin,
@@ -291,14 +291,14 @@ async fn leave_to_scalers(
     Ok(())
 }
 
-/// What the containers have that are in the pods and not in the template.
+/// The resources of injected containers, which are in the pods but not in the template.
 pub async fn injected(session: &Session, workload: &WorkloadView) -> CommandResult<ContainerResources> {
     let pods = session.cluster.pods(workload).await?.pods;
     Ok(advice::injected(&workload.template, pods.iter().filter(|pod| workload.owns(pod))))
 }
 
 impl WantedArgs {
-    /// Reads the sources and decides the settings. At least one recommendation comes back.
+    /// Loads at least one recommendation and resolves its policy from flags, file and defaults.
     pub async fn read(&self, here: &Here, session: Option<&Session>) -> CommandResult<Vec<Decided>> {
         let flags = self.policy.patch();
         let wanted = self.source.read(here, session).await?;

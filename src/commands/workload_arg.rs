@@ -1,4 +1,4 @@
-//! `TYPE/NAME` or `TYPE NAME`, as kubectl takes it.
+//! Workload arguments in kubectl's `TYPE/NAME` or `TYPE NAME` form.
 
 use clap::Args;
 
@@ -16,10 +16,10 @@ pub struct WorkloadArg {
     pub workload: Vec<String>,
 }
 
-/// The same, where none means all.
+/// An optional workload. Omitting it selects all.
 #[derive(Args, Clone, Debug, Default)]
 pub struct OptionalWorkloadArg {
-    /// The workload, as TYPE/NAME or TYPE NAME; without it, all of the namespace
+    /// The workload, as TYPE/NAME or TYPE NAME; defaults to all in the namespace
     #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
     pub workload: Vec<String>,
 }
@@ -41,7 +41,7 @@ pub fn full_name(workload: &WorkloadRef) -> String {
     format!("{}.{}/{}", workload.kind.singular(), workload.kind.group(), workload.name)
 }
 
-/// Several workloads, as `TYPE/NAME…` or `TYPE NAME…`. Each is there once.
+/// Parses `TYPE/NAME…` or `TYPE NAME…`, dropping duplicates.
 pub fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, CommandError> {
     let (kind, names) = match words {
         [kind, names @ ..] if !names.is_empty() && !kind.contains('/') => (Some(kind), names),
@@ -57,7 +57,7 @@ pub fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, 
     Ok(found)
 }
 
-/// Reads the words of a workload.
+/// Parses one workload.
 pub fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandError> {
     if words.first().is_some_and(|word| word == "undo") {
         return Err(CommandError::usage(UNDO));

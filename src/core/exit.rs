@@ -1,8 +1,8 @@
-//! Exit codes: one enum, from which docs/exit-codes.md is generated. The JSON result repeats the number.
+//! Exit codes, and the generator of docs/exit-codes.md.
 
 use serde::Serialize;
 
-/// How a process ends, for scripts. The number is the contract.
+/// A process exit code. The numbers are stable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub enum Exit {
@@ -65,7 +65,7 @@ impl Exit {
         }
     }
 
-    /// What is true of the cluster then.
+    /// The state of the cluster after this exit.
     pub const fn cluster(self) -> &'static str {
         match self {
             Self::Done => "at target",

@@ -1,16 +1,16 @@
-//! One value of a container as people write it, in a file or after `--set`.
+//! Parsing of a CPU or memory quantity from a file or `--set`, with hints for common unit mistakes.
 
 use super::complaint::quote;
 use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::Key;
 
-/// Longer texts are no quantity; their echo would hide the sentence.
+/// Maximum length of a quantity. Echoing a longer value would bury the error message.
 const MAX_TEXT: usize = 48;
 
-/// Less memory is a mistake, of the unit or for the want of one: no container runs in less than a page.
+/// Less than one page of memory means a wrong or missing unit.
 const PAGE: u64 = 4096;
 
-/// The value of the key in millicores or bytes, or the sentence that says what is wrong.
+/// Parses a quantity into millicores or bytes.
 pub fn parse(key: Key, text: &str) -> Result<u64, String> {
     if text.len() > MAX_TEXT {
         return Err(format!("{} is not a quantity: it is too long", quote(text)));

@@ -1,5 +1,5 @@
-//! A `VerticalPodAutoscaler` as a recommendation: the target of each container becomes its requests. What a container's
-//! policy says of limits is carried along, because only the workload's template tells what follows from it.
+//! A `VerticalPodAutoscaler` as a recommendation: each container's target becomes its requests. `controlledValues` is
+//! passed on, because the resulting limits depend on the workload's template.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::core::workload::{WorkloadKind, WorkloadRef};
 pub const GROUP: &str = "autoscaling.k8s.io/";
 pub const KIND: &str = "VerticalPodAutoscaler";
 
-/// What is read of the object. It is another tool's: unknown fields are its business.
+/// The fields that kapr reads. Unknown fields are allowed.
 #[derive(Deserialize)]
 pub struct Autoscaler {
     metadata: Option<Metadata>,
@@ -52,7 +52,7 @@ struct ResourcePolicy {
     container_policies: Option<Vec<ContainerPolicy>>,
 }
 
-/// What is said of one container, or with `*` of all others.
+/// The policy for one container, or with `*` for all others.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ContainerPolicy {

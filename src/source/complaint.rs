@@ -1,10 +1,10 @@
-//! What is wrong with a text, and where: one sentence, the place, and the line it is on.
+//! Diagnostics for input files: a message, a position and a source snippet.
 //!
-//! Everything shown passes through [`clean`]: a file must not be able to move the cursor of whoever reads the message.
+//! All displayed input is sanitized with [`clean`], so a file cannot inject terminal escape sequences.
 
 use std::fmt;
 
-/// A place in a text. All three count from one, in characters.
+/// A span in a text. Lines and columns start at 1 and count characters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Place {
     pub line: usize,
@@ -13,7 +13,7 @@ pub struct Place {
     pub width: usize,
 }
 
-/// What a reader found wrong, before it is said in which file.
+/// A parse error that is not yet associated with a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fault {
     pub place: Option<Place>,
@@ -25,14 +25,14 @@ impl Fault {
         Self { place: Some(place), text: text.into() }
     }
 
-    /// Makes the fault one of the file `source`, of which `content` is the text.
+    /// Attaches the file's name and a snippet of its `content`.
     pub fn in_source(self, source: &str, content: &str) -> Complaint {
         let snippet = self.place.and_then(|place| snippet(content, place));
         Complaint { name: clean(source), place: self.place, text: self.text, snippet }
     }
 }
 
-/// `FILE:LINE:COLUMN: sentence`, then the line with the place underlined.
+/// Displays as `FILE:LINE:COLUMN: message`, followed by the underlined source line.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub struct Complaint {
     name: String,
@@ -46,7 +46,7 @@ impl Complaint {
         self.place
     }
 
-    /// What is wrong, without where.
+    /// The message, without the position.
     pub fn sentence(&self) -> &str {
         &self.text
     }
@@ -63,14 +63,14 @@ impl fmt::Display for Complaint {
     }
 }
 
-/// So much of a line is shown around the place.
+/// Maximum width of a snippet.
 const SNIPPET_WIDTH: usize = 100;
 
-/// Words beside or below which a secret may stand, as in the settings of a metrics server.
+/// Keys whose values may be secret, as in Prometheus settings.
 const SECRETS: [&str; 8] =
     ["authorization", "bearer", "cookie", "headers", "password", "prometheus", "secret", "token"];
 
-/// Whether the line, or one that it belongs to by its indentation, speaks of secrets.
+/// Whether the line or one of its YAML ancestors may contain a secret.
 fn may_hold_a_secret(content: &str, line: usize) -> bool {
     let indent = |line: &str| line.len() - line.trim_start().len();
     let lines = content.lines().take(line).collect::<Vec<_>>();
@@ -85,7 +85,7 @@ fn may_hold_a_secret(content: &str, line: usize) -> bool {
     })
 }
 
-/// The line of the place with a mark under it. A long line is cut around the place. One that may hold a secret is not shown.
+/// The underlined source line, truncated around the span. `None` if it may contain a secret.
 fn snippet(content: &str, place: Place) -> Option<String> {
     let line = content.lines().nth(place.line.checked_sub(1)?)?;
     if may_hold_a_secret(content, place.line) {
@@ -102,15 +102,14 @@ fn snippet(content: &str, place: Place) -> Option<String> {
     Some(format!("{gap} |\n{number} | {}\n{gap} | {mark}", shown.trim_end()))
 }
 
-/// Whether showing the character raw could change what the terminal shows: control characters and those that turn the
-/// direction of writing or cannot be seen.
+/// Whether a character is unsafe to print: a control, bidirectional or invisible character.
 fn unfit(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
         || matches!(c, '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
-/// The text with every unfit character written as an escape (`\u{1b}`).
+/// Escapes unsafe characters, as in `\u{1b}`.
 pub fn clean(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -120,10 +119,10 @@ pub fn clean(text: &str) -> String {
     if out.chars().any(unfit) { out.chars().filter(|c| !unfit(*c)).collect() } else { out }
 }
 
-/// More of a quoted text tells the reader nothing new.
+/// Maximum length of quoted input.
 const QUOTED: usize = 60;
 
-/// The text in double quotes, escaped, and cut when it is long.
+/// Quotes, escapes and truncates input for an error message.
 pub fn quote(text: &str) -> String {
     let short = text.chars().take(QUOTED).collect::<String>();
     let more = if short.len() < text.len() { "..." } else { "" };

@@ -1,5 +1,5 @@
-//! The recommendation file, `kapr.dev/v1alpha1` (docs/recommendation.md): strict, and every complaint has a place. Beside it in the
-//! same text may stand what an autoscaler recommends.
+//! Strict parsing of `kapr.dev/v1alpha1` recommendation files (docs/recommendation.md), with a position for every
+//! error. A file may also contain `VerticalPodAutoscaler`s.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +21,7 @@ use crate::core::workload::{WorkloadKind, WorkloadRef};
 pub const API_VERSION: &str = "kapr.dev/v1alpha1";
 pub const KIND: &str = "Recommendation";
 
-/// What tells of which kind an object is.
+/// The fields that identify an object's kind.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Head {
@@ -37,7 +37,7 @@ enum Kind {
     List,
 }
 
-/// An object of one of the kinds.
+/// A parsed object of a supported kind.
 enum Object {
     Recommendation(Box<File>),
     Autoscaler(Box<Autoscaler>),
@@ -54,7 +54,7 @@ struct File {
     spec: Spec,
 }
 
-/// Only the namespace is used; the others are what tools put there.
+/// Only the namespace is used. The other fields are accepted because tools add them.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Metadata {
@@ -98,7 +98,7 @@ struct Amounts {
     memory: Option<Spanned<String>>,
 }
 
-/// Reads every recommendation of a text. `source` is the name that complaints give it.
+/// Reads all recommendations in a text. `source` names it in diagnostics.
 pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<Found, Complaint> {
     let mut found = Found::default();
     for document in documents(content) {
@@ -108,7 +108,7 @@ pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<Foun
     Ok(found)
 }
 
-/// The recommendation that a KRM function is configured with: the `functionConfig` of a `ResourceList`.
+/// Reads the recommendation in the `functionConfig` of a KRM `ResourceList`.
 pub fn read_function_config(source: &str, content: &str, default_namespace: &str) -> Result<Option<Wanted>, Complaint> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -163,7 +163,7 @@ fn read_one(source: &str, document: &Document<'_>, namespace: &str, found: &mut 
     Ok(())
 }
 
-/// Decides what an object is; everything else is told what is expected here.
+/// Identifies an object's kind, or reports what was expected.
 fn kind(document: &Document<'_>, head: &Spanned<Head>, what: &str) -> Result<Kind, Fault> {
     let expected = format!("expected kind {KIND} of {API_VERSION}");
     let missing = |field| Fault::at(document.place(head.referenced), format!("{what} has no {field}; {expected}"));
@@ -186,7 +186,7 @@ fn kind(document: &Document<'_>, head: &Spanned<Head>, what: &str) -> Result<Kin
     }
 }
 
-/// The items of a list, each read as the kind that it is.
+/// Deserializes the items of a list, given the kind of each.
 struct List<'a>(&'a [Kind]);
 
 impl<'de> DeserializeSeed<'de> for List<'_> {
@@ -247,7 +247,7 @@ impl File {
                     .map_or(Ok(policy.value), |text| Err(Fault::at(place, format!("spec.policy: {text}"))))
             },
         )?;
-        // Where that stands which a complaint of the core is about.
+        // Maps a validation error to its position.
         let place = |error: &RecommendationError| match error {
             RecommendationError::NoContainers(_) | RecommendationError::TooManyContainers { .. } => Some(at_containers),
             RecommendationError::BadName { what: "workload name", .. } => {
@@ -289,7 +289,7 @@ impl Workload {
     }
 }
 
-/// The values of the containers, and where each name stands.
+/// The containers' resources, and the position of each container name.
 fn resources(
     document: &Document<'_>,
     all: Vec<Container>,

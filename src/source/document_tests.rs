@@ -1,4 +1,4 @@
-//! The error texts of the recommendation file, and the law that any text is answered.
+//! Parsing and diagnostics of recommendation files.
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
@@ -37,7 +37,7 @@ fn show_one(wanted: &Wanted) -> String {
     format!("{} {}/{} {}", wanted.origin, made.workload.namespace, made.workload, containers.join(" "))
 }
 
-/// The good file with one text replaced by another.
+/// Parses the valid file with one replacement.
 fn with(old: &str, new: &str) -> String {
     assert!(GOOD.contains(old), "{old:?} is not in the file");
     show(&GOOD.replacen(old, new, 1))
@@ -101,7 +101,7 @@ fn quantities_are_exact_whether_text_or_number() {
     {
         assert!(with("cpu: 250m", &format!("cpu: {text}")).contains(&format!("app=requests.cpu={want},")), "{text}");
     }
-    // A float would make 9007199254740992 of it.
+    // Parsing as a float would yield 9007199254740992.
     assert!(
         with("limits: {memory: 512Mi}", "limits: {memory: 9007199254740993}")
             .contains("limits.memory=9007199254740993")
@@ -406,7 +406,7 @@ proptest! {
         let _ = show(&text);
     }
 
-    /// Cutting, doubling and replacing pieces of a good file reaches the readers behind the parser.
+    /// Mutating a valid file exercises the validation behind the YAML parser.
     #[test]
     fn any_damage_is_answered_without_control_characters(
         start in 0usize..400, length in 0usize..60, put in "(.|[\\x00-\\x1f]|: |- |\\{|\\[|&a |\\*a){0,12}",

@@ -1,4 +1,4 @@
-//! `-f FILE`, `-f DIRECTORY` and `-f -`: which texts there are, and their bytes. What they mean is not known here.
+//! Reading of `-f FILE`, `-f DIRECTORY` and `-f -`.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -10,17 +10,17 @@ use super::complaint::clean;
 use super::url::masked;
 use super::{SourceError, text};
 
-/// The most a recommendation file may be. KRR's report of 50,000 workloads with their annotations fits; it is what keeps a pipe
-/// that never ends, or the wrong file, from filling the memory.
+/// Maximum input size. It fits a KRR report of 50,000 annotated workloads, and keeps an endless pipe or a wrong file
+/// from exhausting memory.
 pub const MAX_BYTES: u64 = 256 << 20;
 
-/// Names that are read from a directory, as with kubectl.
+/// The file extensions read from a directory, as in kubectl.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
-/// Deeper folders are not looked into; a link that leads back up would otherwise never end.
+/// Maximum recursion depth, which guards against directory cycles.
 const MAX_FOLDERS: usize = 32;
 
-/// The files that `-f argument` names, in order.
+/// Expands a `-f` argument to a sorted list of files.
 pub fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceError> {
     let path = Path::new(argument);
     let found = fs::metadata(path).map_err(|source| unreadable(argument, source))?;
@@ -52,7 +52,7 @@ fn collect(folder: &Path, deeper: usize, files: &mut Vec<PathBuf>) -> Result<(),
     Ok(())
 }
 
-/// The text of a file.
+/// Reads a file as text.
 pub fn read(path: &Path, notice: Notice) -> Result<String, SourceError> {
     let name = path.to_string_lossy();
     let failed = |source| unreadable(&name, source);
@@ -63,21 +63,21 @@ pub fn read(path: &Path, notice: Notice) -> Result<String, SourceError> {
     if found.is_file() {
         return read_stream(&name, File::open(path).map_err(failed)?);
     }
-    // A pipe: opening it waits for somebody who writes, and reading until he is done.
+    // A named pipe blocks until a writer opens it, and again until the writer closes it.
     noticed(&name, notice, || read_stream(&name, File::open(path).map_err(failed)?))
 }
 
-/// Where a sentence goes that somebody should read while he waits.
+/// A callback for informational messages.
 pub type Notice = fn(&str);
 
-/// So long a wait needs no explanation.
+/// How long a read may block before a notice is printed.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// Does it, and says what it waits for when that takes long.
+/// Runs `read`, and prints a notice if it blocks for long.
 pub fn noticed<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
     let (done, over) = mpsc::channel::<()>();
     let name = clean(&masked(name));
-    // Not joined: it ends with the channel.
+    // The thread exits when the channel closes.
     std::thread::spawn(move || {
         if over.recv_timeout(SILENCE) == Err(mpsc::RecvTimeoutError::Timeout) {
             notice(&format!("waiting for {name}: it has not been written to its end yet (Ctrl-C gives up)"));
@@ -88,14 +88,14 @@ pub fn noticed<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
     result
 }
 
-/// The text of anything that can be read, which may be longer than it says.
+/// Reads a stream as text, up to the size limit.
 pub fn read_stream(name: &str, stream: impl Read) -> Result<String, SourceError> {
     let mut bytes = Vec::new();
     stream.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(|source| unreadable(name, source))?;
     decode(name, bytes)
 }
 
-/// Bytes as text, if there are not too many.
+/// Checks the size limit and decodes the bytes.
 pub fn decode(name: &str, bytes: Vec<u8>) -> Result<String, SourceError> {
     if bytes.len() as u64 > MAX_BYTES {
         return Err(SourceError::TooLarge { name: clean(name), size: "more than 256.0 MiB".to_owned() });
@@ -103,7 +103,7 @@ pub fn decode(name: &str, bytes: Vec<u8>) -> Result<String, SourceError> {
     text::decode(bytes).map_err(|line| SourceError::NotText { name: clean(name), line })
 }
 
-/// `5.2 MiB`, rounded up so that what is too large never looks like what is allowed.
+/// Formats a size such as `5.2 MiB`. Rounds up, so that a size above the limit never displays as equal to it.
 fn megabytes(bytes: u64) -> String {
     let tenths = bytes.saturating_mul(10).div_ceil(1 << 20);
     format!("{}.{} MiB", tenths / 10, tenths % 10)

@@ -1,7 +1,7 @@
-//! Reports of KRR (`krr simple -f json`, `yaml`, `csv` or `csv-raw`) as recommendations, one for each workload.
+//! KRR reports (`krr simple -f json`, `yaml`, `csv` or `csv-raw`) as recommendations, one per workload.
 //!
-//! A report speaks of a whole cluster, or of several: what cannot be resized in place is left out, and so is what is not valid.
-//! What it says of another cluster than the one that is meant is never taken.
+//! A report covers one or more whole clusters, so invalid entries and kinds that cannot be resized are skipped. Of a
+//! report on several clusters, only the current context's entries are used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,26 +13,26 @@ use crate::core::recommendation::Recommendation;
 use crate::core::resources::{ContainerResources, Key, Resources};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// How KRR writes that it recommends nothing, or could not tell.
+/// KRR's placeholders for a missing recommendation.
 const NOTHING: [&str; 6] = ["", "?", "unset", "none", "null", "nan"];
 
 /// One container of a report.
 #[derive(Debug)]
 pub struct Scan {
-    /// The line it begins on, from one.
+    /// The entry's first line, starting at 1.
     pub line: usize,
     pub cluster: Option<String>,
     pub kind: String,
     pub namespace: String,
     pub name: String,
     pub container: String,
-    /// What is recommended, as it is written.
+    /// The recommended values, unparsed.
     pub values: Vec<(Key, String)>,
-    /// The line names its workload itself.
+    /// Whether the row names its workload, instead of continuing the previous row.
     pub is_named: bool,
 }
 
-/// The recommendations of a text that is a report; `None` for every other text.
+/// Parses a KRR report. `None` if the text is not one.
 pub fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<Found>, Complaint> {
     let scans = match krr_table::read(content) {
         Some(scans) => Some(scans),
@@ -58,7 +58,7 @@ fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<F
             found.unusable.push(unusable(format!("a {} is not taken from reports", quote(&scan.kind))));
             continue;
         };
-        // Totals, what stands below a table, or one that was sorted.
+        // A totals row, a footer, or a continuation row displaced by sorting.
         if scan.container.is_empty() || scan.name.is_empty() {
             found.unusable.push(unusable(format!("line {line} names no workload and container")));
             continue;
@@ -72,7 +72,7 @@ fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<F
             return Err(Fault::at(at(line), text));
         }
         let workload = WorkloadRef { kind, namespace: scan.namespace, name: scan.name };
-        // Also where nothing is recommended: the other line may be about another workload.
+        // Checked even without a recommendation, because the other row may belong to a different workload.
         if !seen.insert((workload.clone(), scan.container.clone())) {
             let container = quote(&scan.container);
             let text = format!("container {container} of {who} is there twice: use krr's csv-raw, for one cluster");
@@ -107,7 +107,7 @@ fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<F
     Ok(found)
 }
 
-/// KRR names clusters as the contexts of the kubeconfig: of a report of several only the present one is meant.
+/// Keeps only the current context's entries. KRR names clusters by kubeconfig context.
 fn of_one_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) -> Result<(), Fault> {
     let clusters = scans.iter().filter_map(|scan| scan.cluster.as_deref()).collect::<BTreeSet<_>>();
     let names = clusters.iter().map(|cluster| quote(cluster)).collect::<Vec<_>>().join(", ");
@@ -120,7 +120,7 @@ fn of_one_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) ->
             scans.retain(|scan| scan.cluster.as_deref() == Some(context));
             return Ok(());
         }
-        // Who has another name for the same cluster, or made the report inside of it, goes on.
+        // Only warn: the context may have another name here, or the report may have been generated in-cluster.
         Some(context) if clusters.len() == 1 => {
             (sources.notice)(&format!("{name} is about the cluster {names}, and the present context is {context:?}"));
             return Ok(());

@@ -1,5 +1,5 @@
-//! The tables of KRR, and what a spreadsheet makes of them: `csv` is made for people (`(+150m) 100m -> 250m`, and a workload is
-//! named in its first line only), `csv-raw` has plain numbers.
+//! KRR's CSV formats, including spreadsheet exports. `csv` is human-readable (`(+150m) 100m -> 250m`) and names a
+//! workload only in its first row; `csv-raw` has plain numbers.
 
 use csv::{ReaderBuilder, StringRecord, Trim};
 
@@ -14,10 +14,10 @@ const VALUES: [(Key, &str); 4] = [
     (Key::LimitsMemory, "Memory Limits"),
 ];
 
-/// What a table must have to be one of KRR.
+/// The columns that identify a KRR table.
 const NAMES: [&str; 4] = ["Type", "Namespace", "Name", "Container"];
 
-/// The lines of a table; `None` for a text that has none. A title or a log may stand above it.
+/// Parses the rows, skipping any title or log lines above the header. `None` if there is no table.
 pub fn read(content: &str) -> Option<Vec<Scan>> {
     let (start, separator) = header(content)?;
     let mut format = ReaderBuilder::new();
@@ -36,13 +36,13 @@ pub fn read(content: &str) -> Option<Vec<Scan>> {
         if is_blank(&record) {
             continue;
         }
-        // A record begins before what is left of the end of the line above.
+        // A record's position may point into the previous line ending.
         let at = start + record.position().map_or(0, |position| usize::try_from(position.byte()).unwrap_or(0));
         let at = at + content[at..].len() - content[at..].trim_start().len();
         let line = lines.before(at) + 1;
         let new = |text: String| {
             let new = text.rsplit_once("->").map_or(text.as_str(), |(_, new)| new).trim();
-            // Where the comma separates no columns, it is the spreadsheet's decimal sign.
+            // If the delimiter is not a comma, a comma is a decimal separator.
             if separator != b',' && new.matches(',').count() == 1 { new.replace(',', ".") } else { new.to_owned() }
         };
         let values = values.into_iter().map(|(key, at)| (key, new(cell(at)))).collect();
@@ -65,7 +65,7 @@ fn is_blank(record: &StringRecord) -> bool {
     record.iter().all(str::is_empty)
 }
 
-/// Where the line with the names of the columns begins, and what separates them.
+/// Finds the header row. Returns its offset and the delimiter.
 fn header(content: &str) -> Option<(usize, u8)> {
     let mut at = 0;
     for line in content.split_inclusive('\n') {

@@ -1,4 +1,4 @@
-//! The JSON and the YAML of KRR. Its log may stand around them: KRR writes both to the same place.
+//! KRR's JSON and YAML formats. KRR writes its log to the same stream, so log lines may surround the report.
 
 use std::fmt;
 
@@ -47,7 +47,7 @@ struct Amounts {
     memory: Figure,
 }
 
-/// A value with its severity, or alone in older reports.
+/// A recommended value: an object with a severity or, in older reports, a scalar.
 #[derive(Default)]
 struct Figure(String);
 
@@ -65,7 +65,7 @@ impl Entry {
     }
 }
 
-/// The entries; `None` for a text that is no report.
+/// Parses the entries. `None` if the text is not a report.
 pub fn read(content: &str) -> Result<Option<Vec<Scan>>, Fault> {
     let is_json = content.split("\"scans\"").skip(1).any(|rest| rest.trim_start().starts_with(':'));
     if is_json && let Some(scans) = json(content) {
@@ -73,7 +73,7 @@ pub fn read(content: &str) -> Result<Option<Vec<Scan>>, Fault> {
     }
     let begins = |line: &str| if is_json { line.starts_with('{') } else { line.starts_with("scans:") };
     let Some(start) = line_starts(content).find(|at| begins(&content[*at..])) else { return Ok(None) };
-    // Python writes NaN into what it calls JSON, too.
+    // Fall back to the YAML parser, which accepts the NaN that Python writes in JSON.
     let document = document_from(content, start);
     let report = document.read::<Report<Spanned<Entry>>>()?;
     let scan = |entry: Spanned<Entry>| entry.value.scan(document.place(entry.referenced).line);
@@ -84,7 +84,7 @@ fn line_starts(content: &str) -> impl Iterator<Item = usize> {
     std::iter::once(0).chain(content.match_indices('\n').map(|(at, _)| at + 1))
 }
 
-/// Every report in the text. Only what is kept of it is built.
+/// Parses every JSON report in the text, skipping unused fields.
 fn json(content: &str) -> Option<Vec<Scan>> {
     let (mut scans, mut read, mut lines) = (Vec::new(), 0, Lines::of(content));
     for start in line_starts(content) {

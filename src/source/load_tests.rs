@@ -1,4 +1,4 @@
-//! Files, directories, standard input and addresses: what is read, and the sentence for what is not.
+//! Loading from files, directories, standard input and URLs.
 
 use std::fs;
 
@@ -33,7 +33,7 @@ fn show(result: Result<Vec<Wanted>, SourceError>) -> String {
     }
 }
 
-/// A directory with files that are read, files that are not, and a folder.
+/// A directory with supported files, an ignored file and a subdirectory.
 fn folder() -> (TempDir, String) {
     let folder = TempDir::new().unwrap();
     for (name, text) in [("b.yaml", file("b")), ("a.yml", file("a")), ("c.json", file("c")), ("d.txt", "{".into())] {
@@ -112,7 +112,7 @@ fn set_makes_a_recommendation() {
     assert_snapshot!(from_set(&[], workload()).unwrap_err(), @"--set: recommendation for deployment/web names no container: write at least one under spec.containers, or use --set");
 }
 
-/// A server whose `/file` answers with `response`; the message with the server's address replaced.
+/// Loads from a mock server that returns `response`. The server's address is masked in the result.
 async fn from_server(response: ResponseTemplate) -> String {
     let server = MockServer::start().await;
     Mock::given(path("/file")).respond_with(response).mount(&server).await;

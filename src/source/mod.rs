@@ -1,8 +1,7 @@
-//! Where recommendations come from: files, directories, standard input, addresses and `--set`.
+//! Recommendation sources: files, directories, standard input, URLs and `--set`.
 //!
-//! Everything ends as a validated [`Recommendation`] with the policy that was written beside it and where both came
-//! from. Nothing here knows a cluster. What other tools write (a `VerticalPodAutoscaler`, a report of KRR) is a module each
-//! that returns [`Wanted`].
+//! Each yields a [`Wanted`]: a validated [`Recommendation`] with its policy and origin. Each third-party format
+//! (`VerticalPodAutoscaler`, KRR) has its own module. Nothing here accesses a cluster.
 
 mod amount;
 mod autoscaler;
@@ -30,29 +29,29 @@ use crate::core::policy::PolicyPatch;
 use crate::core::recommendation::{Recommendation, RecommendationError};
 use crate::core::workload::WorkloadRef;
 
-/// A recommendation as somebody wants it.
+/// A recommendation loaded from a source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wanted {
     pub recommendation: Recommendation,
-    /// What the source says about how to proceed; flags win over it.
+    /// The source's policy. Flags override it.
     pub policy: PolicyPatch,
     pub origin: Origin,
-    /// Whether the source itself names the namespace; otherwise it is the default one.
+    /// Whether the source specifies the namespace.
     pub namespaced: bool,
-    /// Set where a tool made it: then it has to be fitted to the workload's template.
+    /// Set for a recommender's output, which must be fitted to the workload's template.
     pub advice: Option<Advice>,
 }
 
-/// Where a recommendation was written.
+/// The location of a recommendation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Origin {
-    /// A file's name as it was given, an address without its secrets, `standard input` or `--set`.
+    /// A file name as given, a redacted URL, `standard input` or `--set`.
     pub source: String,
-    /// The YAML document it is in, from one.
+    /// The YAML document's number, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub document: Option<usize>,
-    /// The line it begins on, from one.
+    /// The first line, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line: Option<usize>,
 }
@@ -70,47 +69,47 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Where the reader stands.
+/// The current namespace and context.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Here {
-    /// For recommendations that name no namespace.
+    /// The default for recommendations without a namespace.
     pub namespace: String,
-    /// It was named with `-n`: recommendations for other ones are not meant.
+    /// Whether `-n` was given, which filters out other namespaces.
     pub is_given: bool,
-    /// The context of the kubeconfig.
+    /// The kubeconfig context.
     pub context: Option<String>,
 }
 
-/// Which texts to read.
+/// The sources to load, and how.
 #[derive(Clone, Copy, Debug)]
 pub struct Sources<'a> {
-    /// The values of `-f`: files, directories, `-`, addresses.
+    /// The values of `-f`: files, directories, `-` or URLs.
     pub files: &'a [String],
-    /// Look into the folders of a directory too.
+    /// Whether to descend into subdirectories.
     pub recursive: bool,
-    /// Told what is waited for, and what is left out.
+    /// Receives notices about blocked reads and skipped entries.
     pub notice: Notice,
     pub here: &'a Here,
-    /// Somebody compares the containers with those that the workload has.
+    /// Whether the caller validates container names against the workload.
     pub checked: bool,
-    /// Refuse a text of which something would be left out.
+    /// Whether to fail instead of skipping unusable entries.
     pub strict: bool,
-    /// The only workload that is asked for.
+    /// The workload named on the command line, if any.
     pub named: Option<&'a WorkloadRef>,
 }
 
-/// What a text holds.
+/// The contents of one source.
 #[derive(Debug, Default)]
 pub struct Found {
     pub wanted: Vec<Wanted>,
-    /// Only of what other tools wrote: a file of our own is refused whole.
+    /// Only for third-party formats. An invalid kapr file is rejected as a whole.
     pub unusable: Vec<Unusable>,
 }
 
-/// What a tool wrote and nobody can use.
+/// A skipped entry of a recommender's output.
 #[derive(Debug)]
 pub struct Unusable {
-    /// `deployment/web`.
+    /// The workload, such as `deployment/web`.
     pub who: String,
     pub why: Fault,
 }
@@ -161,7 +160,7 @@ pub struct Twice {
     pub second: Origin,
 }
 
-/// Reads every recommendation that the `-f` arguments name, in their order: at least one, and no workload twice.
+/// Loads the recommendations of all `-f` arguments, in order. Fails if there are none, or two for one workload.
 pub async fn load(sources: &Sources<'_>, stdin: &mut (dyn Read + Send)) -> Result<Vec<Wanted>, SourceError> {
     let (mut all, mut names) = (Found::default(), Vec::new());
     let mut add = |name: &str, text: &str| {
@@ -191,7 +190,7 @@ pub async fn load(sources: &Sources<'_>, stdin: &mut (dyn Read + Send)) -> Resul
     Ok(wanted)
 }
 
-/// The recommendation that the values of `--set` make for a workload.
+/// Builds a recommendation from `--set` values.
 pub fn from_set(texts: &[String], workload: WorkloadRef) -> Result<Wanted, SourceError> {
     let recommendation = Recommendation::new(workload, set::parse_all(texts)?).map_err(SourceError::Invalid)?;
     let origin = Origin { source: "--set".to_owned(), document: None, line: None };
@@ -209,11 +208,11 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<Found, Sou
     Ok(found)
 }
 
-/// Of all that was read, what is meant here. What is left out is said, and an error when nothing remains.
+/// Filters by namespace and reports skipped entries. Fails if nothing remains.
 fn choose(found: Found, name: &str, sources: &Sources<'_>) -> Result<Vec<Wanted>, SourceError> {
     let Found { wanted, mut unusable } = found;
     let Here { namespace, is_given, .. } = sources.here;
-    // Who asks for one workload is told nothing of the others.
+    // If a workload is named, ignore problems with the others.
     unusable.retain(|one| sources.named.is_none_or(|named| one.who == named.to_string()));
     if !unusable.is_empty() {
         let what = summary(&unusable);
@@ -236,7 +235,7 @@ fn choose(found: Found, name: &str, sources: &Sources<'_>) -> Result<Vec<Wanted>
     Ok(here)
 }
 
-/// What is left out, in one line: each reason once, with how many it is about.
+/// Summarizes skipped entries in one line, grouped by reason.
 fn summary(unusable: &[Unusable]) -> String {
     const SHOWN: usize = 3;
     let mut reasons = BTreeMap::<&str, Vec<&str>>::new();
@@ -256,7 +255,7 @@ fn summary(unusable: &[Unusable]) -> String {
     format!("{} {entries}: {shown}{}", unusable.len(), more(reasons.len(), " reasons"))
 }
 
-/// Two files that disagree about one workload would make the order of files decide.
+/// Rejects duplicates, which would make the result depend on file order.
 fn refuse_twice(wanted: &[Wanted]) -> Result<(), SourceError> {
     let mut seen = BTreeMap::new();
     for one in wanted {

@@ -5,7 +5,7 @@ use super::complaint::quote;
 use crate::core::nearest::nearest;
 use crate::core::resources::{ContainerResources, Key, Resources};
 
-/// What is wrong with a `--set`; names the piece, and the column it begins at in the flag's value.
+/// An invalid `--set` value. Columns refer to the flag's value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SetError {
     #[error("--set {0} names no container: write it as CONTAINER=requests.cpu=250m,limits.memory=256Mi")]
@@ -26,18 +26,18 @@ pub enum SetError {
     ContainerTwice(String),
 }
 
-/// Reads one value of `--set`.
+/// Parses one `--set` value.
 pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     let no_container = || SetError::NoContainer(quote(text));
     let (container, values) = text.split_once('=').ok_or_else(no_container)?;
     if container.is_empty() || find_key(container).is_ok() || container.contains(',') {
         return Err(no_container());
     }
-    // The name of a container has no dot.
+    // Container names cannot contain a dot.
     if let Some((name, key)) = container.split_once('.').filter(|(_, key)| find_key(key).is_ok()) {
         return Err(SetError::Dotted { text: quote(text), meant: quote(&format!("{name}={key}={values}")) });
     }
-    // `cpu=250m`, as `kubectl set resources --requests` takes it.
+    // `cpu=250m` is the syntax of `kubectl set resources --requests`.
     if ["cpu", "memory"].contains(&container) && values.starts_with(|first: char| first.is_ascii_digit()) {
         let hint = format!("write requests.{container} or limits.{container}");
         return Err(SetError::UnknownKey { text: quote(text), key: quote(container), column: 1, hint });
@@ -55,12 +55,12 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     Ok((container.to_owned(), resources))
 }
 
-/// Whether the text begins with a value, where the name of a container could stand.
+/// Whether the value starts with a key instead of a container name.
 pub fn names_no_container(text: &str) -> bool {
     text.split_once('=').is_some_and(|(word, _)| find_key(word).is_ok())
 }
 
-/// Reads every value of `--set`: one for each container.
+/// Parses all `--set` values, one per container.
 pub fn parse_all(texts: &[String]) -> Result<ContainerResources, SetError> {
     let mut all = ContainerResources::new();
     for text in texts {
@@ -89,7 +89,7 @@ fn parse_piece(text: &str, piece: &str, column: usize) -> Result<(Key, u64), Set
     }
 }
 
-/// The key of that path, or the hint that names the nearest.
+/// Looks up a key by its path. The error is a hint with the closest match.
 fn find_key(path: &str) -> Result<Key, String> {
     Key::ALL.into_iter().find(|key| key.path() == path).ok_or_else(|| {
         let known = Key::ALL.map(Key::path);
@@ -152,7 +152,7 @@ mod tests {
 
         #[test]
         fn what_is_shown_reads_back(block in crate::core::testing::any_block()) {
-            // Less than a page of memory is asked back.
+            // Less than a page of memory is rejected as a unit mistake.
             let is_odd = |(key, value): (Key, u64)| !key.is_cpu() && (1..4096).contains(&value);
             prop_assume!(!block.is_empty() && !block.present().any(is_odd));
             prop_assert_eq!(parse(&format!("app={block}")).unwrap(), ("app".to_owned(), block));

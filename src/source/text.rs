@@ -1,5 +1,4 @@
-//! Texts as people and their tools save them: what bytes mean, which documents a text has, and a document read as a type, with
-//! the place of whatever is wrong.
+//! Text decoding, splitting into YAML or JSON documents, and deserialization with error positions.
 
 use std::marker::PhantomData;
 use std::ops::Range;
@@ -13,19 +12,19 @@ use serde_saphyr::{
 use super::complaint::{Fault, Place, clean, quote};
 use crate::core::nearest::nearest;
 
-/// Deeper than any recommendation in a list.
+/// Maximum nesting depth, well above that of a recommendation in a list.
 const MAX_DEPTH: usize = 64;
 
 const NO_OBJECT: &str =
     "this is no recommendation: a file of our own, a VerticalPodAutoscaler or a report of KRR is expected";
 
-/// Fields that people look for where they do not stand: the field, one that stands there, and where it is.
+/// Commonly misplaced fields: the field, a valid sibling that identifies the context, and a hint.
 const ELSEWHERE: [(&str, &str, &str); 2] = [
     ("resources", "requests", "requests and limits stand beside the name here, not under resources"),
     ("namespace", "kind", "the namespace of a recommendation is written as metadata.namespace"),
 ];
 
-/// Bytes as text: UTF-8, or UTF-16 as Windows writes it, each with or without a mark. The line that is neither otherwise.
+/// Decodes UTF-8 or UTF-16, with or without a byte order mark. The error is the first invalid line.
 pub fn decode(bytes: Vec<u8>) -> Result<String, usize> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units = bytes.chunks(2).map(|pair| unit([pair[0], pair.get(1).copied().unwrap_or(0)]));
@@ -51,19 +50,19 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, usize> {
     Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }
 
-/// One of the documents of a text: of YAML what stands between its markers, of JSON one value.
+/// One YAML document or top-level JSON value.
 #[derive(Clone, Copy, Debug)]
 pub struct Document<'a> {
-    /// From one; empty ones are counted.
+    /// Starts at 1 and counts empty documents.
     pub number: usize,
     pub text: &'a str,
-    /// The byte it begins at.
+    /// The byte offset in the text.
     pub start: usize,
-    /// Lines before it, and letters before it on its first line.
+    /// The line and column offsets in the text.
     before: (usize, usize),
 }
 
-/// Counts each line of a text once, however many places are asked for.
+/// Converts increasing byte offsets to line numbers in one pass.
 pub struct Lines<'a> {
     text: &'a str,
     at: usize,
@@ -75,7 +74,7 @@ impl<'a> Lines<'a> {
         Self { text, at: 0, before: 0 }
     }
 
-    /// The lines before this byte, which never comes before the last one.
+    /// The number of lines before offset `at`, which must not decrease between calls.
     pub fn before(&mut self, at: usize) -> usize {
         self.before += self.text[self.at..at].matches('\n').count();
         self.at = at;
@@ -93,12 +92,12 @@ pub fn documents(text: &str) -> Vec<Document<'_>> {
     documents
 }
 
-/// What begins at this byte, as one document.
+/// Treats the rest of the text, from offset `start`, as one document.
 pub fn document_from(text: &str, start: usize) -> Document<'_> {
     Document { number: 1, text: &text[start..], start, before: (text[..start].matches('\n').count(), 0) }
 }
 
-/// The values of a text that is nothing but JSON.
+/// Splits a stream of JSON values. `None` if the text is not valid JSON.
 fn json(text: &str) -> Option<Vec<Range<usize>>> {
     if !text.trim_start().starts_with(['{', '[']) {
         return None;
@@ -114,7 +113,7 @@ fn json(text: &str) -> Option<Vec<Range<usize>>> {
     Some(ranges)
 }
 
-/// Nothing that a document holds can look like a marker: YAML forbids it even in a block of text.
+/// Splits at document markers. YAML forbids them in content, even in block scalars.
 fn yaml(text: &str) -> Vec<Range<usize>> {
     let (mut ranges, mut start, mut at, mut begun) = (Vec::new(), 0, 0, false);
     for line in text.split_inclusive('\n') {
@@ -138,7 +137,7 @@ fn yaml(text: &str) -> Vec<Range<usize>> {
 }
 
 impl Document<'_> {
-    /// What is wrong with the text itself is found by whoever reads it first.
+    /// Like [`Self::read`], but also reports YAML syntax errors as such. Use it for the first parse.
     pub fn read_first<T: DeserializeOwned>(&self) -> Result<T, Fault> {
         from_str_with_options(self.text, options()).map_err(|error| {
             let fault = self.fault(&error);
@@ -161,14 +160,14 @@ impl Document<'_> {
         with_deserializer_from_str_with_options(self.text, options(), read).map_err(|error| self.fault(&error))
     }
 
-    /// Where something stands in the whole text.
+    /// Converts a parser location to a position in the whole text.
     pub fn place(&self, location: Location) -> Place {
         let number = |number: u64| usize::try_from(number).unwrap_or(1).max(1);
         let (line, column) = (number(location.line()), number(location.column()));
         self.moved(Place { line, column, width: number(location.span().len()) })
     }
 
-    /// A place in the document as one in the whole text.
+    /// Converts a position in the document to one in the whole text.
     pub fn moved(&self, place: Place) -> Place {
         let column = if place.line == 1 { self.before.1 + place.column } else { place.column };
         Place { line: self.before.0 + place.line, column, ..place }
@@ -180,7 +179,7 @@ impl Document<'_> {
     }
 }
 
-/// Files are limited by their size, so only what can grow beyond it is: nesting, and what aliases repeat.
+/// File size is already limited, so only nesting depth and alias expansion need a budget.
 fn options() -> Options {
     let most = usize::MAX;
     let budget = serde_saphyr::budget! {
@@ -190,7 +189,7 @@ fn options() -> Options {
     serde_saphyr::options! { budget: budget, with_snippet: false }
 }
 
-/// What is wrong, in the words of a person who writes a file.
+/// Words a deserialization error for the file's author.
 fn sentence(error: &Error) -> String {
     let elsewhere = |given: &str, expected: &[&'static str]| {
         let is_it = |(field, beside, _): &&(&str, &str, &str)| *field == given && expected.contains(beside);
@@ -222,7 +221,7 @@ fn sentence(error: &Error) -> String {
         Error::Unexpected { expected: "sequence start", .. } => "a list is expected here".to_owned(),
         Error::Unexpected { expected: "string scalar", .. } => "a single value is expected here".to_owned(),
         Error::ExternallyTaggedEnumExpectedScalarOrMapping { .. } => "a single word is expected here".to_owned(),
-        // Without what stands there: it may be a secret.
+        // Omit the value, which may be a secret.
         Error::SerdeInvalidType { expected, .. } | Error::SerdeInvalidValue { expected, .. } => {
             format!("this is not {expected}")
         }

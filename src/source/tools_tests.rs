@@ -1,4 +1,4 @@
-//! What other tools write, read as recommendations.
+//! Parsing of `VerticalPodAutoscaler`s and KRR reports.
 
 use std::cell::RefCell;
 
@@ -12,7 +12,7 @@ thread_local! {
     static SAID: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// What is read of the text, and what is said of it, by somebody who stands in `here`.
+/// Formats the recommendations and notices from loading `text` in the scope `here`.
 fn show_in(here: &Here, text: &str, checked: bool) -> String {
     let notice = |text: &str| SAID.with_borrow_mut(|said| *said = format!("{text}\n"));
     let sources = Sources { files: &[], recursive: false, notice, here, checked, strict: false, named: None };
@@ -36,7 +36,7 @@ fn show_one(one: &Wanted) -> String {
     format!("{origin} {namespace}/{workload} {} [limits follow: {}]", containers.join(" "), follow.unwrap_or_default())
 }
 
-/// As a recommender 1.8 writes it.
+/// Output of the VPA 1.8 recommender.
 const AUTOSCALER: &str = r#"{"apiVersion": "autoscaling.k8s.io/v1", "kind": "VerticalPodAutoscaler",
  "metadata": {"name": "web", "namespace": "shop", "managedFields": []},
  "spec": {"targetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "updatePolicy": {"updateMode": "Off"},
@@ -58,7 +58,7 @@ fn a_vertical_pod_autoscaler() {
     assert!(show(&AUTOSCALER.replace("63m", "x")).contains("target.cpu: \"x\" is not a quantity"));
 }
 
-/// The form of KRR's own tests.
+/// The format used in KRR's own tests.
 const REPORT: &str = r#"{"scans": [
  {"object": {"cluster": "c", "name": "web", "container": "app", "pods": [{"name": "web-1", "deleted": false}], "hpa": null, "namespace": "shop", "kind": "Deployment",
    "allocations": {"requests": {"cpu": 0.05, "memory": 2147483648.0}, "limits": {"cpu": 2.0, "memory": null}}, "warnings": []},
@@ -79,7 +79,7 @@ fn a_report_of_krr() {
     assert!(show("scans: []\n").contains("holds no recommendation"));
 }
 
-/// KRR recommends a request above the limit where its strategy `simple-limit` says so.
+/// KRR's `simple-limit` strategy can recommend a request above the limit.
 #[test]
 fn one_invalid_entry_of_a_report_is_named_and_the_others_are_taken() {
     let entry = |name: &str, cpu: &str| {
@@ -152,7 +152,7 @@ fn a_namespace_that_is_given_decides() {
 
 const COLUMNS: &str = "Namespace,Name,Type,Container,CPU Requests Recommended,Memory Limits Recommended";
 
-/// The same two values, as tools and people save them.
+/// The same recommendation in each format and export variant.
 #[rstest]
 #[case::the_report(&report(&[entry("eu", "shop", "web", "0.03")]))]
 #[case::behind_a_log(&format!("{{\"level\": \"info\"}}\nReading eu [1/2]\n{}\nDone.", report(&[entry("eu", "shop", "web", "0.03")])))]
@@ -181,7 +181,7 @@ fn the_last_column_of_a_table_from_windows_is_read() {
     assert_snapshot!(show(&text), @"in:2 shop/deployment/web app=requests.cpu=30m,limits.memory=200Mi [limits follow: ]");
 }
 
-/// KRR's csv leaves the kind out for the second of two workloads with one name.
+/// KRR's csv omits the kind for the second of two workloads with the same name.
 #[test]
 fn a_line_that_names_no_workload_is_taken_where_somebody_checks_it() {
     let text = format!("{COLUMNS}\nshop,redis,Deployment,app,0.02,unset\n,,,server,0.8,unset\n");
@@ -206,7 +206,7 @@ fn an_autoscaler_without_advice_stops_no_other() {
     assert_snapshot!(show(&list(kruise)), @r#"in has what cannot be used: 1 entry: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized)"#);
 }
 
-/// A report of 5,000 workloads with their annotations has 20 MB: only what is kept of it is built.
+/// A report of 5,000 annotated workloads is about 20 MB, most of which the parser skips.
 #[test]
 fn a_large_report_is_read() {
     let notes = "x".repeat(3000);

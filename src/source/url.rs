@@ -1,4 +1,4 @@
-//! `-f https://…`: a recommendation from a web server. Plain `http` only from this machine.
+//! Download of a recommendation with `-f https://…`. Plain `http` is allowed only for loopback addresses.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use super::SourceError;
 use super::complaint::clean;
 use super::files::{MAX_BYTES, decode};
 
-/// A server that has not answered whole by then is not going to.
+/// Timeout for the whole download.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Enough for a moved file behind a login-free front; a loop ends here.
+/// Maximum number of redirects.
 const MAX_REDIRECTS: usize = 5;
 
 #[derive(Debug, thiserror::Error)]
@@ -34,14 +34,14 @@ pub enum UrlError {
     Html { url: String },
 }
 
-/// Whether a `-f` argument is an address and not a file name.
+/// Whether a `-f` argument is a URL rather than a path.
 pub fn is_url(argument: &str) -> bool {
     argument.split_once("://").is_some_and(|(scheme, _)| {
         !scheme.is_empty() && scheme.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'.'))
     })
 }
 
-/// The address without what may be secret: user, password and query.
+/// Formats a URL without its user, password, query or fragment.
 pub fn shown(url: &Url) -> String {
     let mut url = url.clone();
     let _ = url.set_username("");
@@ -53,7 +53,7 @@ pub fn shown(url: &Url) -> String {
     clean(url.as_str())
 }
 
-/// A text that was meant as an address, without what stands where user and password would.
+/// Redacts the credentials and query of a URL that may not parse.
 pub fn masked(text: &str) -> Cow<'_, str> {
     let Some((scheme, rest)) = text.split_once("//").filter(|(_, rest)| rest.contains(['@', '?'])) else {
         return Cow::Borrowed(text);
@@ -62,7 +62,7 @@ pub fn masked(text: &str) -> Cow<'_, str> {
     Cow::Owned(format!("{scheme}//{user}{}", place.split('?').next().unwrap_or(place)))
 }
 
-/// Gets the text at the address, and the name to show for it.
+/// Downloads a URL. Returns its redacted form and the body.
 pub async fn read(argument: &str) -> Result<(String, String), SourceError> {
     let malformed = |why: String| UrlError::Malformed { url: clean(&masked(argument)), why };
     let url = Url::parse(argument).map_err(|error| malformed(error.to_string()))?;
@@ -88,7 +88,7 @@ pub async fn read(argument: &str) -> Result<(String, String), SourceError> {
 }
 
 fn client() -> Result<Client, reqwest::Error> {
-    // Without a provider the builder panics; the binary has installed one already, and then this changes nothing.
+    // The builder panics without a crypto provider. This is a no-op in the binary, which has already installed one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let redirects = redirect::Policy::custom(|attempt| {
         let from_https = attempt.previous().last().is_some_and(|url| url.scheme() == "https");
@@ -124,7 +124,7 @@ fn is_html(response: &Response) -> bool {
     kind.is_some_and(|kind| kind.to_ascii_lowercase().starts_with("text/html"))
 }
 
-/// Reads no more than the limit and one piece, whatever the server says its answer's length is.
+/// Reads the body, stopping one chunk past the size limit regardless of `Content-Length`.
 async fn body(mut response: Response, name: &str) -> Result<String, SourceError> {
     let mut bytes = Vec::new();
     loop {

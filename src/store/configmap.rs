@@ -1,5 +1,5 @@
-//! The record in a ConfigMap and the lease in a Lease, both in the workload's namespace and owned by the workload, so that
-//! they go when it goes. Writes are compare-and-swap on the resourceVersion.
+//! Storage of the record in a ConfigMap. Like the Lease, it lives in the workload's namespace and is owned by the
+//! workload, so it is garbage-collected with it. Writes are compare-and-swap on the resourceVersion.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,22 +27,22 @@ use crate::core::lock::LeaseView;
 use crate::core::recommendation::is_name;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// On every object of ours, so that `status -A` finds them with one list.
+/// Set on every kapr object, so that `status -A` needs only one list.
 const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "kubectl-kapr");
 const KIND: &str = "kapr.dev/workload-kind";
 const NAME: &str = "kapr.dev/workload-name";
 pub(super) const UID: &str = "kapr.dev/workload-uid";
 
-/// So long a sign of life does for the other runs of this process.
+/// How long a successful health probe is shared between the runs of this process.
 const LIVES_FOR: Duration = Duration::from_secs(1);
 
-/// The store over kube.
+/// The kube implementation of [`Store`].
 #[derive(Clone)]
 pub struct KubeStore {
     pub(super) read: kube::Client,
     pub(super) write: kube::Client,
     pub(super) field_manager: String,
-    /// The records of namespaces with many workloads.
+    /// Record caches by namespace, for fleets.
     watched: Arc<Mutex<BTreeMap<String, Arc<Watched<ConfigMap>>>>>,
     life: Arc<Recent<(), ()>>,
 }
@@ -58,7 +58,7 @@ impl KubeStore {
         }
     }
 
-    /// From now on the records of a namespace are watched once, for who glances at them.
+    /// Starts an informer for the records of a namespace.
     pub fn gather(&self, namespace: &str) {
         let api = Api::<ConfigMap>::namespaced(self.read.clone(), namespace);
         let watched = Watched::of(api, Config::default().labels(&records()), |map| {
@@ -69,7 +69,7 @@ impl KubeStore {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned(), Arc::new(watched));
     }
 
-    /// The record as it was seen last, or as it is. Who writes names its version, and learns whether it was changed since.
+    /// Reads the record from the cache if there is one. A stale read is safe, because a write based on it conflicts.
     pub async fn glance(&self, subject: &Subject) -> Result<Stored, StoreError> {
         match self.seen(subject).await {
             Some(mut maps) => stored_or_none(subject, maps.pop()),
@@ -77,7 +77,7 @@ impl KubeStore {
         }
     }
 
-    /// The record or nothing, where a watch can tell.
+    /// The cached record, as a list of zero or one. `None` if there is no synced cache.
     async fn seen(&self, subject: &Subject) -> Option<Vec<ConfigMap>> {
         let watched =
             self.watched.lock().unwrap_or_else(PoisonError::into_inner).get(&subject.workload.namespace).cloned()?;
@@ -89,7 +89,7 @@ impl KubeStore {
         Api::namespaced(self.write.clone(), &subject.workload.namespace)
     }
 
-    /// For reads: what passes by itself is waited for.
+    /// Uses the read client, which retries transient errors.
     fn read_api(&self, subject: &Subject) -> Api<ConfigMap> {
         Api::namespaced(self.read.clone(), &subject.workload.namespace)
     }
@@ -100,7 +100,7 @@ fn records() -> String {
     format!("{}={},{KIND}", MANAGED_BY.0, MANAGED_BY.1)
 }
 
-/// `kapr-deployment-web`; a name that would be too long is cut and told apart by a hash.
+/// The name of the record and lease, such as `kapr-deployment-web`. A long name is truncated and gets a hash suffix.
 pub(super) fn object_name(workload: &WorkloadRef) -> String {
     const MOST: usize = 253;
     let name = format!("kapr-{}-{}", workload.kind.singular(), workload.name);
@@ -112,7 +112,7 @@ pub(super) fn object_name(workload: &WorkloadRef) -> String {
     format!("{}{tail}", name[..MOST - tail.len()].trim_end_matches(['-', '.']))
 }
 
-/// Name, labels, annotation and owner of our objects.
+/// The metadata of the record and the lease.
 pub(super) fn metadata(subject: &Subject) -> ObjectMeta {
     let workload = &subject.workload;
     let owner = OwnerReference {
@@ -146,7 +146,7 @@ impl Store for KubeStore {
                 found.and_then(|map| map.metadata.resource_version.as_ref()) == Some(resource_version)
             }
         };
-        // Another version of the watch may be an older one: only the server says what has changed.
+        // The cache may lag behind `known`, so only the server can confirm a change.
         if self.seen(subject).await.is_some_and(|maps| is_known(maps.first())) {
             return Ok(None);
         }
@@ -247,7 +247,7 @@ impl KubeStore {
     }
 }
 
-/// A JSON merge patch: the resourceVersion makes it a compare-and-swap, `null` takes folded entries away.
+/// Builds a JSON merge patch. The resourceVersion makes it a compare-and-swap, and `null` deletes compacted entries.
 fn patch(resource_version: &str, key: &str, packed: &[u8], fold: Option<(&Folded, &[String])>) -> Value {
     let mut data = serde_json::Map::new();
     if let Some((folded, keys)) = fold {
@@ -263,7 +263,7 @@ fn subject_of(map: &ConfigMap) -> Option<Subject> {
     let kind = WorkloadKind::parse(map.metadata.labels.as_ref()?.get(KIND)?)?;
     let workload =
         WorkloadRef { kind, namespace: map.metadata.namespace.clone()?, name: annotations.get(NAME)?.clone() };
-    // Anybody who may write a ConfigMap may write annotations: only the record of that very workload speaks for it.
+    // Annotations can be forged, so the ConfigMap's name must match the workload that they name.
     let genuine = is_name(&workload.name, 253) && map.metadata.name == Some(object_name(&workload));
     genuine.then(|| annotations.get(UID).cloned().map(|uid| Subject { workload, uid }))?
 }
@@ -286,7 +286,7 @@ fn stored(subject: &Subject, map: ConfigMap) -> Result<Stored, StoreError> {
     Ok(Stored { record, version: Version::Present { resource_version, keys } })
 }
 
-/// What a failed write means for whoever wanted it.
+/// Classifies a failed write.
 pub(super) fn unwritten(operation: &str, error: &kube::Error) -> StoreError {
     let (operation, reason) = (operation.to_owned(), explain::explain(error));
     let kube::Error::Api(status) = error else { return StoreError::Unknown { operation, reason } };
@@ -301,7 +301,7 @@ pub(super) fn unwritten(operation: &str, error: &kube::Error) -> StoreError {
     }
 }
 
-/// What a failed read means. No admission plugin is asked for it: whoever is not let in lacks the right.
+/// Classifies a failed read. Reads skip admission, so a 401 or 403 always means a missing permission.
 pub(super) fn unread(operation: &str, error: &kube::Error) -> StoreError {
     let (operation, reason) = (operation.to_owned(), explain::explain(error));
     match error {

@@ -1,4 +1,4 @@
-//! Entries as bytes: gzipped JSON, one key of the ConfigMap for each write. Pure.
+//! The record's encoding: gzipped JSON, with one ConfigMap key per write.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -11,19 +11,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::journal::{Append, Folded, JournalError, Record, SCHEMA};
 
-/// The key that holds the folded runs and the deny-list.
+/// The key for the compacted history and the deny-list.
 pub const FOLDED: &str = "folded";
 
-/// A record that unpacks to more, all keys together, is not one of ours: 10,000 pods take about 2 MB, and a ConfigMap
-/// holds 1 MiB of packed bytes.
+/// Limit on the decompressed size of a whole record. 10,000 pods take about 2 MB, so a larger record is not kapr's.
 const MOST_UNPACKED: u64 = 32 << 20;
 
-/// The key of the `n`th write: sorts as text in the order of writing.
+/// The key of the `n`th write. Keys sort in write order.
 pub fn key(n: u64) -> String {
     format!("e{n:08}")
 }
 
-/// The number in a key, if it is one of ours.
+/// The sequence number of an entry key. `None` for other keys.
 pub fn number(key: &str) -> Option<u64> {
     key.strip_prefix('e').filter(|digits| digits.len() == 8)?.parse().ok()
 }
@@ -34,7 +33,7 @@ pub fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     encoder.write_all(&json).and_then(|()| encoder.finish()).expect("writing to memory does not fail")
 }
 
-/// Takes what it unpacks from `room`, which all values of a record share.
+/// Decompresses and parses a value, deducting its size from `room`, the record's remaining budget.
 fn unpack<T: DeserializeOwned>(bytes: &[u8], room: &mut u64) -> Result<T, String> {
     let mut json = Vec::new();
     let read = GzDecoder::new(bytes).take(*room + 1).read_to_end(&mut json).map_err(|e| format!("not gzip: {e}"))?;
@@ -43,7 +42,7 @@ fn unpack<T: DeserializeOwned>(bytes: &[u8], room: &mut u64) -> Result<T, String
     serde_json::from_slice(&json).map_err(|e| e.to_string())
 }
 
-/// An entry that a newer version knows and this one cannot read.
+/// The error message for an entry in a newer record format, if it is one.
 fn newer(bytes: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     struct Versioned {
@@ -53,7 +52,7 @@ fn newer(bytes: &[u8]) -> Option<String> {
     (schema > SCHEMA).then(|| JournalError::NewerSchema(schema).to_string())
 }
 
-/// The record in a ConfigMap's data, and the keys of its entries in order. Keys that are not ours are ignored.
+/// Decodes a ConfigMap's data into the record and its entry keys, in order. Unknown keys are ignored.
 pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>), String> {
     let mut room = MOST_UNPACKED;
     let folded = match data.get(FOLDED) {
@@ -63,7 +62,7 @@ pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>),
         None => Folded::default(),
     };
     let keys = data.keys().filter(|key| number(key).is_some()).cloned().collect::<Vec<_>>();
-    // Every record of ours has at least its first entry: one that has none was damaged.
+    // A valid record has at least one entry.
     if keys.is_empty() && !data.contains_key(FOLDED) {
         return Err("it holds no entry".to_owned());
     }
@@ -124,7 +123,7 @@ mod tests {
 
     #[test]
     fn many_small_bombs_share_one_limit() {
-        // Each is valid, and small enough alone.
+        // Each entry is valid and within the limit on its own.
         let half = usize::try_from(MOST_UNPACKED / 2).unwrap();
         let large = pack(&Append { by: "a".repeat(half), ..append(SCHEMA) });
         assert!(large.len() < 100_000, "{} of the 1 MiB that a ConfigMap holds", large.len());
@@ -158,7 +157,7 @@ mod tests {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
             encoder.write_all(text.as_bytes()).unwrap();
             let read = decode(&BTreeMap::from([(key(1), encoder.finish().unwrap())]));
-            // What reads, reads back the same.
+            // Anything that decodes must round-trip.
             if let Ok((record, _)) = read {
                 let append: Append = serde_json::from_str(&text).unwrap();
                 prop_assert_eq!(decode(&BTreeMap::from([(key(1), pack(&append))])).unwrap().0, record);

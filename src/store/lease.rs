@@ -1,4 +1,4 @@
-//! The lease of a workload: who is alive. Written by compare-and-swap, judged in `core/lock.rs`.
+//! A workload's Lease, written by compare-and-swap. `core/lock.rs` interprets it.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(super) async fn hold(
     claim: Claim<'_>,
     holder: &str,
 ) -> Result<String, StoreError> {
-    // For people who read the lease; nobody decides by it.
+    // Informational only; expiry does not depend on this timestamp.
     let now = MicroTime(Timestamp::now());
     let seconds = i32::try_from(LEASE_DURATION.as_secs()).ok();
     let taken = LeaseSpec {
@@ -68,14 +68,14 @@ pub(super) async fn hold(
         }
     };
     let lease = written.map_err(|error| match (claim, unwritten("cannot take the lease", &error)) {
-        // Somebody holds it, or it is that of a deleted workload of the same name.
+        // A JSON patch test failed: the lease is held, or belongs to a deleted workload of the same name.
         (Claim::Free, StoreError::Denied { reason, .. }) => StoreError::Conflict { what: reason },
         (_, error) => error,
     })?;
     Ok(lease.metadata.resource_version.unwrap_or_default())
 }
 
-/// Refused by the API server unless both tests hold.
+/// Acquires the lease only if it is free and belongs to this workload.
 async fn take_free(store: &KubeStore, subject: &Subject, taken: &LeaseSpec) -> kube::Result<Lease> {
     let body = json!([
         {"op": "test", "path": format!("/metadata/annotations/{}", UID.replace('/', "~1")), "value": subject.uid},
@@ -85,7 +85,7 @@ async fn take_free(store: &KubeStore, subject: &Subject, taken: &LeaseSpec) -> k
     patch(store, subject, Patch::Json(serde_json::from_value(body).expect("a JSON patch"))).await
 }
 
-/// An empty holder means free; the object stays, so that a later holder does not need the right to create it.
+/// Clears the holder. The object stays, so the next holder does not need the `create` permission.
 pub(super) async fn release(store: &KubeStore, subject: &Subject, seen: &str) -> Result<(), StoreError> {
     let body = json!({"spec": {"holderIdentity": null, "acquireTime": null}});
     change(store, subject, seen, &body).await.map(drop).map_err(|e| unwritten("cannot release the lease", &e))
@@ -94,7 +94,7 @@ pub(super) async fn release(store: &KubeStore, subject: &Subject, seen: &str) ->
 async fn change(store: &KubeStore, subject: &Subject, version: &str, body: &Value) -> kube::Result<Lease> {
     let mut body = body.clone();
     let meta = metadata(subject);
-    // A lease left by a deleted workload of the same name becomes this workload's.
+    // Adopts a lease left by a deleted workload of the same name.
     body["metadata"] =
         json!({"resourceVersion": version, "annotations": meta.annotations, "ownerReferences": meta.owner_references});
     patch(store, subject, Patch::Merge(body)).await

@@ -1,4 +1,4 @@
-//! The port to the record and the lease of a workload. May not: know what the entries mean.
+//! Storage of a workload's record and lease. This layer does not interpret entries.
 
 use std::future::Future;
 
@@ -14,20 +14,20 @@ mod size_tests;
 
 pub use configmap::KubeStore;
 
-/// A record as it was read.
+/// A record and its stored version.
 #[derive(Clone, Debug)]
 pub struct Stored {
     pub record: Record,
-    /// What the next write has to name: somebody else's write changes it.
+    /// The precondition for the next write.
     pub version: Version,
 }
 
-/// The state of the stored object that a write builds on.
+/// The state of the stored object, which a write must match.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Version {
-    /// There is no object yet: the write creates it.
+    /// The object does not exist. The write creates it.
     Absent,
-    /// The object belongs to a workload of the same name that is gone: the write replaces it.
+    /// The object belongs to a deleted workload of the same name. The write replaces it.
     Foreign { resource_version: String },
     Present {
         resource_version: String,
@@ -36,23 +36,23 @@ pub enum Version {
     },
 }
 
-/// What the lease has to be when it is written: anything else is a conflict.
+/// The precondition for a lease write. A mismatch is a conflict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Claim<'a> {
-    /// There is none yet.
+    /// The lease does not exist.
     New,
-    /// Held by nobody.
+    /// The lease has no holder.
     Free,
-    /// At this version; it had another holder, or none.
+    /// Acquires the lease at this version, whether or not it has a holder.
     Taken(&'a str),
-    /// At this version, and ours.
+    /// Renews this process's lease at this version.
     Renewed(&'a str),
 }
 
-/// One record of a list; what cannot be read is an error in its place.
+/// A listed record, or the error from decoding it.
 pub type Listed = (Subject, Result<Stored, StoreError>);
 
-/// The workload whose record it is.
+/// The workload that a record belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subject {
     pub workload: WorkloadRef,
@@ -67,36 +67,36 @@ impl Subject {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StoreError {
-    /// Somebody else wrote in between.
+    /// A concurrent write.
     #[error("{what} was changed by somebody else")]
     Conflict { what: String },
-    /// A right is missing.
+    /// A permission is missing.
     #[error("{operation}: {reason}")]
     Forbidden { operation: String, reason: String },
-    /// A webhook, a policy or a quota does not let our objects in: trying again does not help.
+    /// Denied by a webhook, an admission policy or a quota. Not retryable.
     #[error("{operation}: {reason}")]
     Denied { operation: String, reason: String },
-    /// A webhook that has to be asked does not answer: nothing was written, and it may pass.
+    /// An admission webhook did not respond. Nothing was written, and a retry may succeed.
     #[error("{operation}: {reason}")]
     WebhookSilent { operation: String, reason: String },
-    /// The namespace is being deleted, and lets nothing new in.
+    /// The namespace is terminating.
     #[error("{operation}: {reason}")]
     NamespaceEnds { operation: String, reason: String },
-    /// Nothing is known; trying again is right.
+    /// The outcome is unknown. Retryable.
     #[error("{operation}: {reason}")]
     Unknown { operation: String, reason: String },
-    /// Trying again does not help.
+    /// The record cannot be decoded. Not retryable.
     #[error("{what} cannot be read: {reason}")]
     Unreadable { what: String, reason: String },
     #[error("{operation}, because it is too large: {reason}")]
     TooLarge { operation: String, reason: String },
 }
 
-/// What the engine needs of durable state.
+/// The engine's interface to durable state.
 pub trait Store {
     fn read(&self, subject: &Subject) -> impl Future<Output = Result<Stored, StoreError>> + Send;
 
-    /// The record, unless it is still at `known`: a record of thousands of pods is not unpacked to learn that nobody wrote.
+    /// Reads the record unless it is still at `known`, which avoids decoding a large record that has not changed.
     fn read_changed(
         &self,
         subject: &Subject,
@@ -111,8 +111,8 @@ pub trait Store {
         }
     }
 
-    /// Adds one write to the record if it is still at `version`. With `fold`, every earlier entry is replaced by it, in the
-    /// same write.
+    /// Appends to the record if it is still at `version`. With `fold`, the same write replaces all earlier entries with
+    /// their compacted form.
     fn append(
         &self,
         subject: &Subject,
@@ -123,13 +123,13 @@ pub trait Store {
 
     fn read_lease(&self, subject: &Subject) -> impl Future<Output = Result<Option<LeaseView>, StoreError>> + Send;
 
-    /// Whether the storage answers: asked with the lease, because it is small and every operator may read it.
+    /// Probes the storage by reading the lease, which is small and readable by every runner.
     fn sign_of_life(&self, subject: &Subject) -> impl Future<Output = Result<(), StoreError>> + Send {
         let lease = self.read_lease(subject);
         async { lease.await.map(drop) }
     }
 
-    /// Takes or renews the lease. Returns the new version.
+    /// Acquires or renews the lease. Returns the new version.
     fn hold_lease(
         &self,
         subject: &Subject,
@@ -137,10 +137,9 @@ pub trait Store {
         holder: &str,
     ) -> impl Future<Output = Result<String, StoreError>> + Send;
 
-    /// Gives the lease back if it is still at `seen`.
+    /// Releases the lease if it is still at `seen`.
     fn release_lease(&self, subject: &Subject, seen: &str) -> impl Future<Output = Result<(), StoreError>> + Send;
 
-    /// Every record in a namespace (`None`: in all), for `status -A` and `history`; what cannot be read is an error in
-    /// its place.
+    /// Lists the records in a namespace, or in all if `None`, for `status -A` and `history`.
     fn list(&self, namespace: Option<&str>) -> impl Future<Output = Result<Vec<Listed>, StoreError>> + Send;
 }

@@ -1,4 +1,4 @@
-//! Does the record of the largest workload fit into a ConfigMap? With real compression: UIDs and names do not repeat.
+//! A check that the largest supported record fits in a ConfigMap, with random UIDs and names for realistic compression.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::core::testing;
 
 const PODS: usize = 10_000;
 const BLOCKS: usize = 200;
-/// What the data of a ConfigMap may be together (`MaxSecretSize` of the API server).
+/// A ConfigMap's total data limit (the API server's `MaxSecretSize`).
 const LIMIT: usize = 1 << 20;
 
 fn hex(bytes: &[u8]) -> String {
@@ -28,7 +28,7 @@ fn hex(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// As the API server and the ReplicaSet controller make them: random.
+/// A pod UID and name that are as random as real ones.
 fn pod(n: usize) -> (PodUid, Box<str>) {
     const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
     let hash = Sha256::digest(n.to_le_bytes());
@@ -81,7 +81,7 @@ impl Written {
         self.record = std::mem::take(&mut self.record).append(append).unwrap();
     }
 
-    /// Every pod taken, in four steps, each with restarts to remember on one pod of ten.
+    /// Selects every pod in four steps. One pod in ten has a restart count.
     fn steps(&mut self) {
         let mut taken = 0;
         for (step, wanted) in [PODS / 10, PODS / 4, PODS / 2, PODS].into_iter().enumerate() {
@@ -128,7 +128,7 @@ fn ten_thousand_pods_their_supersession_and_ten_runs_before_fit_into_a_config_ma
     written.append("started", vec![started(11, None)]);
     written.steps();
     let baselines = written.record.active().unwrap().baselines();
-    // Three supersessions, one after the other: what the run before held is kept once.
+    // Three consecutive supersessions must store the earlier run's baseline only once.
     for run in 12..=14 {
         let kept = written.record.kept();
         assert_eq!(Record::fold(kept.clone(), []).unwrap(), written.record);
