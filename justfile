@@ -1,4 +1,4 @@
-# What CI runs, all of it.
+# Run all CI checks.
 check:
     .ci/run
 
@@ -10,11 +10,11 @@ lint:
     cargo clippy --workspace --all-targets -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
 
-# Writes the generated files: command reference, exit codes, RBAC roles, manual pages, completions.
+# Regenerate the command reference, exit codes, RBAC roles, man pages and completions.
 reference:
     cargo run -q -- reference
 
-# On real clusters: needs root and ../shared/kube (KAPR_KUBE_DIR names another folder).
+# Run the tests on real clusters. Requires root and ../shared/kube (or KAPR_KUBE_DIR).
 e2e *arguments:
     tests/e2e.sh {{arguments}}
 

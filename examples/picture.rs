@@ -1,8 +1,8 @@
-//! Runs a command in a terminal and keeps what is seen there as a picture that moves:
+//! Records a command's terminal output as an animated SVG:
 //!
 //!     cargo run --example picture -- docs/run.svg 96 24 kubectl-kapr rollout deployment/web …
 //!
-//! The picture of the README is made like this, from a run on a real cluster.
+//! The README's animation was recorded this way, on a real cluster.
 
 use std::error::Error;
 use std::ffi::OsStr;
@@ -18,11 +18,11 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 use vt100::{Cell, Color, Parser, Screen};
 
-/// So long a picture is seen at least.
+/// Minimum duration of a frame.
 const FRAME: Duration = Duration::from_millis(900);
-/// So long the last one is.
+/// Duration of the last frame.
 const LAST: Duration = Duration::from_secs(7);
-/// Pixels of a cell.
+/// Cell size and margin, in pixels.
 const WIDTH: f32 = 8.4;
 const HEIGHT: f32 = 18.0;
 const EDGE: f32 = 14.0;
@@ -69,7 +69,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// What is seen until the command has ended and everything it said was read.
+/// Captures frames until the command has exited and its output is drained.
 fn watch(seen: &Receiver<Vec<u8>>, mut terminal: Parser, mut has_ended: impl FnMut() -> bool) -> Vec<Frame> {
     let (mut frames, mut since) = (Vec::<Frame>::new(), Instant::now());
     loop {
@@ -128,7 +128,7 @@ fn picture(frames: &[Frame], columns: u16, rows: u16) -> Result<String, std::fmt
     Ok(out)
 }
 
-/// The text of a screen: one element for each stretch that looks alike.
+/// Renders a screen as SVG, with one element per run of equally styled cells.
 fn drawn(screen: &Screen) -> String {
     let (rows, columns) = screen.size();
     let mut out = String::new();

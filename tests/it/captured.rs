@@ -1,4 +1,4 @@
-//! What real kubelets of 1.37.2 and 1.34.4 wrote during a resize, status by status, and what the product reads in it.
+//! Classification of pod statuses captured from kubelets 1.37.2 and 1.34.4 during resizes.
 
 use kapr::cluster::seen_pod::{Names, SeenPod};
 use kapr::cluster::translate::pod_view;
@@ -38,7 +38,7 @@ fn read(version: &str, name: &str, want: &ContainerResources) -> String {
 
 #[rstest]
 fn up(#[values("1.37", "1.34")] version: &str) {
-    // The third status carries the new generation and the new grants, with the old resources.
+    // The third status has the new generation and allocatedResources, but the old resources.
     assert_eq!(read(version, "plain", &want("70m", "128Mi")), "Foreign Pending InProgress Applied");
 }
 

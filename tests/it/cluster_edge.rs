@@ -1,5 +1,5 @@
-//! Connecting to a real API server, and the rights it gives: only RBAC itself can say what docs/rbac.yaml is worth.
-//! Runs when `KAPR_TEST_KUBECONFIG` names a kubeconfig of a cluster administrator.
+//! Authentication and docs/rbac.yaml, tested against a real API server. Requires a cluster admin's kubeconfig in
+//! `KAPR_TEST_KUBECONFIG`.
 
 use std::path::PathBuf;
 
@@ -40,7 +40,7 @@ async fn the_server_knows_us_and_whom_we_impersonate() {
     assert_eq!(user_name(&connection.write).await.unwrap(), "kapr-bob");
 }
 
-/// A binding reaches the authorizer of a busy API server after some seconds.
+/// Polls, because a new binding can take seconds to reach the authorizer.
 async fn wait_missing(kubeconfig: &std::path::Path, namespace: &str, user: &str, wanted: &[&str]) {
     let end = std::time::Instant::now() + std::time::Duration::from_secs(30);
     loop {
@@ -59,7 +59,7 @@ async fn missing(kubeconfig: &std::path::Path, namespace: &str, user: &str) -> V
     missing.iter().map(ToString::to_string).collect()
 }
 
-/// What a role of a namespace cannot give: to see nodes, other people's pods, and what changes pods at admission.
+/// Permissions that a namespaced role cannot grant.
 const OF_CLUSTER: [&str; 11] = [
     "get nodes",
     "list pods",
@@ -73,7 +73,7 @@ const OF_CLUSTER: [&str; 11] = [
     "list mutatingadmissionpolicybindings.admissionregistration.k8s.io",
     "list mutatingwebhookconfigurations.admissionregistration.k8s.io",
 ];
-/// Nobody has it where the autoscaler is not installed.
+/// No built-in role grants this unless the VPA is installed.
 const VPA: &str = "list verticalpodautoscalers.autoscaling.k8s.io";
 
 async fn bind(admin: &Connection, namespace: &str, role: &str, user: &str) {
@@ -112,7 +112,7 @@ async fn a_namespace_admin_lacks_the_resize_until_the_document_is_applied() {
         let role_name = role.metadata.name.clone().unwrap();
         api.patch(&role_name, &PatchParams::apply("kapr-test").force(), &Patch::Apply(role)).await.unwrap();
     }
-    // The document alone is enough, without the role admin.
+    // docs/rbac.yaml is sufficient without the admin role.
     bind(&admin, &name, "kapr-rollout", "kapr-eve").await;
     wait_missing(&kubeconfig, &name, "kapr-eve", &OF_CLUSTER).await;
 

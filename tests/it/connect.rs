@@ -1,5 +1,4 @@
-//! What goes over the wire around a call, against a real HTTP server: mocks below HTTP would show neither retries nor
-//! headers nor deadlines.
+//! The client middleware's headers, retries and deadlines, tested against a real HTTP server.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -107,7 +106,7 @@ async fn a_read_is_retried_while_the_server_is_busy() {
     assert_eq!(server.received_requests().await.unwrap().len(), 3);
 }
 
-/// It refuses everybody but its administrators until it has read the roles.
+/// A restarted API server rejects non-admins until it has synced its roles.
 #[tokio::test]
 async fn a_server_that_has_just_come_back_takes_no_right_away() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
@@ -186,7 +185,7 @@ async fn a_broken_answer_is_told_from_an_unreachable_server() {
     assert!(call_error(&error).unwrap().may_have_acted(), "{}", explain(&error));
     serving.await.unwrap();
 
-    // The listener is gone now.
+    // The listener is now closed.
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
     assert_eq!(explain(&error), format!("cannot reach the API server http://{address}: connection refused"));
     assert!(!call_error(&error).unwrap().may_have_acted());
@@ -201,7 +200,7 @@ async fn a_watch_outlives_the_deadline() {
     let mut options = options(&server.uri());
     options.request_timeout = Some(Duration::from_millis(50));
     let connection = open(options, Invocation::default()).await;
-    // By the client made for it, and by its query.
+    // The watch client has no deadline, and the read client recognizes a watch by its query.
     for client in [&connection.watch, &connection.read] {
         let stream = pods(client).watch(&kube::api::WatchParams::default(), "0").await.unwrap();
         let events: Vec<_> = stream.try_collect().await.unwrap();
@@ -308,7 +307,7 @@ async fn a_401_is_answered_with_new_credentials() {
     let file = kubeconfig(dir.path(), &front, &json!({"token": "old"}));
     let options = ConnectOptions { kubeconfig: Some(file), ..ConnectOptions::default() };
     let connection = open(options, Invocation::default()).await;
-    // Somebody logs in again in another terminal.
+    // Simulate a new login in another terminal.
     kubeconfig(dir.path(), &front, &json!({"token": "new"}));
     pods(&connection.write).get("web-0").await.unwrap();
     pods(&connection.read).get("web-0").await.unwrap();
@@ -343,7 +342,7 @@ async fn a_kubeconfig_that_leads_elsewhere_is_not_followed() {
     assert!(explain(&error).contains("now leads to https://other:6443"), "{}", explain(&error));
 }
 
-/// As a user whose credentials this script prints.
+/// Connects with `script` as the credential plugin.
 async fn by_plugin(dir: &std::path::Path, front: &Front, script: &str) -> Connection {
     let user = json!({"exec": {
         "apiVersion": "client.authentication.k8s.io/v1", "command": "sh", "args": ["-c", script],
@@ -357,7 +356,7 @@ async fn a_credential_plugin_runs_once_and_again_after_a_401_or_at_the_end() {
     let dir = tempfile::tempdir().unwrap();
     let (server, front) = only_token("t3").await;
     let count = dir.path().join("count");
-    // The first token has ended, the second is refused, the third is right.
+    // The first token is expired, the second is rejected and the third is valid.
     let script = format!(
         r#"echo run >> {count}
         n=$(wc -l < {count} | tr -d ' ')

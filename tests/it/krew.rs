@@ -1,5 +1,5 @@
-//! The krew manifest and the release archive against krew's rules: the ones that its code checks (`ValidatePlugin`,
-//! `validate-krew-manifest`, installation) and the ones that its reviewers ask for.
+//! Validation of the krew manifest and release archive against krew's checks (`ValidatePlugin`,
+//! `validate-krew-manifest`, installation) and the krew-index review guidelines.
 
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -10,21 +10,21 @@ use serde_json::Value;
 
 const TEMPLATE: &str = "krew-manifest.yaml";
 const TAG: &str = "v0.1.0";
-/// Any SHA-256: lower-case letters and digits.
+/// A placeholder SHA-256.
 const SUM: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The template as krew-release-bot fills it in.
+/// Renders the template as krew-release-bot does.
 fn rendered() -> String {
     let template = std::fs::read_to_string(root().join(TEMPLATE)).unwrap();
     let mut out = String::new();
     for line in template.lines() {
         let indent = &line[..line.len() - line.trim_start().len()];
         let uri = line.trim().strip_prefix("{{addURIAndSha \"").and_then(|rest| rest.strip_suffix("\" .TagName }}"));
-        // The bot indents its second line by four, whatever the first one has.
+        // The bot always indents its second line by four spaces.
         let filled = uri.map(|uri| format!("{indent}uri: {uri}\n    sha256: {SUM}"));
         out.push_str(filled.as_deref().unwrap_or(line));
         out.push('\n');
@@ -46,7 +46,6 @@ fn platforms(manifest: &Value) -> &[Value] {
     manifest.pointer("/spec/platforms").and_then(Value::as_array).unwrap()
 }
 
-/// Rules 1 to 5 and 7.
 #[test]
 fn the_head_is_valid() {
     let manifest = manifest();
@@ -62,13 +61,11 @@ fn the_head_is_valid() {
     assert!(parts.iter().all(|part| part.parse::<u32>().is_ok_and(|n| n.to_string() == *part)), "{version}");
 }
 
-/// The tag is the version of the package.
 #[test]
 fn the_version_is_the_packages() {
     assert_eq!(TAG, format!("v{}", env!("CARGO_PKG_VERSION")));
 }
 
-/// Rules 6, 8 to 12, 22 and 24 to 26.
 #[test]
 fn every_platform_is_valid() {
     let manifest = manifest();
@@ -76,7 +73,7 @@ fn every_platform_is_valid() {
     for platform in platforms(&manifest) {
         let uri = text(platform, "/uri");
         assert!(uri.starts_with("https://") && uri.contains(TAG), "{uri}");
-        // Text and not a number: a sum of digits alone must be quoted.
+        // Must be a string, so an all-digit checksum needs quotes.
         let sum = text(platform, "/sha256");
         assert!(sum.len() == 64 && sum.chars().all(|c| matches!(c, 'a'..='f' | '0'..='9')), "{sum}");
         let bin = text(platform, "/bin");
@@ -92,7 +89,7 @@ fn every_platform_is_valid() {
     }
 }
 
-/// Rules 14 and 15, and that no archive is named twice.
+/// Selectors and archives are unique per platform.
 #[test]
 fn platforms_do_not_overlap() {
     let manifest = manifest();
@@ -103,7 +100,6 @@ fn platforms_do_not_overlap() {
     assert_eq!(archives.len(), platforms(&manifest).len());
 }
 
-/// What reviewers of krew-index ask for.
 #[test]
 fn the_words_are_fit_for_the_index() {
     let manifest = manifest();
@@ -119,7 +115,7 @@ fn the_words_are_fit_for_the_index() {
     assert!(text(&manifest, "/spec/homepage").starts_with("https://"));
 }
 
-/// An entry of a tar archive: name, type and mode.
+/// An entry of a tar archive.
 #[derive(PartialEq, Debug)]
 struct Member {
     name: String,
@@ -161,7 +157,7 @@ fn pack(os: &str, folder: &Path) -> PathBuf {
     PathBuf::from(String::from_utf8(output.stdout).unwrap().trim())
 }
 
-/// Rules 17 to 21 and 25, on what the release makes.
+/// Checks the output of `release/package`.
 #[test]
 fn the_archive_can_be_installed() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Kubeconfigs and flags, and what a server sees of whom they make us: asked by kapr, and by kubectl where it is there
+//! Parity of kubeconfig and flag handling with kubectl. kubectl is compared only if it is available
 //! (`$KAPR_TEST_KUBECTL`, or on the PATH).
 
 use std::io::{ErrorKind, Write as _};
@@ -24,8 +24,8 @@ use tokio::net::TcpListener;
 
 use crate::tls::Authority;
 
-/// A folder with certificates and a credential plugin, and two servers that answer with what they see of their client:
-/// `http`, or `https` and whose certificate it has, its credentials and whom it impersonates.
+/// A directory with certificates and a credential plugin, plus an HTTP and an HTTPS server. Both echo the scheme,
+/// client certificate, credentials and impersonation headers of each request.
 struct Place {
     dir: tempfile::TempDir,
     http: String,
@@ -76,7 +76,7 @@ impl Place {
         Self { dir, http, https }
     }
 
-    /// The text with the places and addresses of this folder.
+    /// Replaces the placeholders with this fixture's paths and addresses.
     fn fill(&self, text: &str) -> String {
         let plugin = "{apiVersion: client.authentication.k8s.io/v1, interactiveMode: Never, command: sh, args: [DIR/plugin, \
                       '{\"apiVersion\":\"client.authentication.k8s.io/v1\",\"kind\":\"ExecCredential\",\"status\":{\"token\":\"of-the-plugin\"}}']}";
@@ -101,7 +101,7 @@ async fn answer(socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, cl
         let seen = format!("{client}{}", seen(request.headers()));
         async move { Ok::<_, std::convert::Infallible>(Response::new(Full::new(Bytes::from(seen)))) }
     });
-    // A client that leaves has its answer.
+    // A client disconnect is not an error.
     let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service).await;
 }
 
@@ -122,7 +122,7 @@ fn seen(headers: &HeaderMap) -> String {
     seen
 }
 
-/// What the server sees, or why it is not asked.
+/// The server's echo of kapr's request, or kapr's error.
 async fn by_kapr(files: &[std::path::PathBuf], args: &str) -> Result<String, String> {
     let command = KubeFlags::augment_args(clap::Command::new("kapr"));
     let matches = command.try_get_matches_from(std::iter::once("kapr").chain(args.split_whitespace())).unwrap();
@@ -134,7 +134,7 @@ async fn by_kapr(files: &[std::path::PathBuf], args: &str) -> Result<String, Str
     connection.write.request_text(request).await.map_err(|error| explain(&error))
 }
 
-/// The same from kubectl; `None`, and a line on stderr, where there is none.
+/// The same for kubectl. `None`, with a notice on stderr, if it is unavailable.
 fn by_kubectl(dir: &Path, files: &[std::path::PathBuf], args: &str) -> Option<Result<String, String>> {
     let kubectl = std::env::var_os("KAPR_TEST_KUBECTL").unwrap_or_else(|| "kubectl".into());
     let mut command = Command::new(kubectl);
@@ -156,7 +156,8 @@ fn by_kubectl(dir: &Path, files: &[std::path::PathBuf], args: &str) -> Option<Re
     }
 }
 
-/// Asks both and expects the same; `refused: …` has words of kapr's refusal.
+/// Expects the same result from kapr and kubectl. `refused: TEXT` expects both to fail, and kapr's error to contain
+/// TEXT.
 async fn both(contents: &[&str], args: &str, expected: &str) {
     let place = Place::open().await;
     let put = |(i, content): (usize, &&str)| {
@@ -238,7 +239,7 @@ const CERTIFICATE: &str = "client-certificate: ann.crt, client-key: ann.key";
 #[case::http_server_flag(TLS, "token: t", "--server HTTP", "http")]
 #[case::http_impersonation(PLAIN, "token: t, as: eve", "", "http as eve")]
 #[case::no_scheme_is_http("server: BARE, insecure-skip-tls-verify: true", "token: t", "", "http")]
-// Flags over the user.
+// Flags that override the user.
 #[case::token_flag(TLS, "token: t", "--token x", "https Bearer x")]
 #[case::token_flag_and_plugin(TLS, "exec: PLUGIN", "--token x", "https Bearer x")]
 #[case::token_flag_and_certificate(TLS, CERTIFICATE, "--token x", "https ann Bearer x")]
@@ -272,7 +273,7 @@ const CERTIFICATE: &str = "client-certificate: ann.crt, client-key: ann.key";
     "--context= --cluster= --user= --server= --token= --tls-server-name=",
     "https Bearer t"
 )]
-// Whom we take the server for.
+// Server certificate verification.
 #[case::system_authorities("server: HTTPS", "token: t", "", "refused: certificate")]
 #[case::its_own_certificate("server: HTTPS, certificate-authority: server.crt", "token: t", "", "https Bearer t")]
 #[case::other_authority("server: HTTPS, certificate-authority: other.crt", "token: t", "", "refused: certificate")]
@@ -342,7 +343,7 @@ const EMPTY_FIRST: &str = "{apiVersion: v1, kind: Config, preferences: {}, curre
 const SECOND: &str = "{apiVersion: v1, kind: Config, current-context: prod, users: [{name: ann, user: {token: t}}],
     clusters: [{name: two, cluster: {server: HTTPS, certificate-authority: ca.crt}}, {name: one, cluster: {server: HTTP}}],
     contexts: [{name: prod, context: {cluster: two, user: ann}}, {name: dev, context: {cluster: two, user: ann}}]}";
-/// Nobody can use any of these.
+/// Invalid and dangling entries.
 const BROKEN: &str = "{apiVersion: v1, kind: Config, current-context: nowhere,
     contexts: [{name: nowhere, context: {cluster: gone, user: gone}}, {name: bare, context: {user: gone}}, {name: nothing},
         {name: plain, context: {cluster: plain, user: gone}}],

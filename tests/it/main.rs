@@ -1,4 +1,4 @@
-//! The one integration test binary.
+//! The integration test binary.
 
 // `cfg(test)` tells clippy that helper functions are tests too.
 #[cfg(test)]

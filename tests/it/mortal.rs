@@ -1,5 +1,4 @@
-//! A port to the lifecycle API that remembers what was refused, and that may die with its process: at one of its writes
-//! nobody answers any more.
+//! A `Lifecycle` wrapper that records rejected writes and can simulate a crash at a chosen write.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -19,18 +18,18 @@ use kapr::core::workload::WorkloadRef;
 use kapr::engine::evict::{Intention, Operator};
 use tokio::sync::{Notify, mpsc};
 
-/// When the process dies, counted in writes from 1.
+/// The write at which the process crashes, counted from 1.
 #[derive(Clone, Copy, Debug)]
 pub enum Moment {
     /// The write is not sent.
     Before(usize),
-    /// It happens, and nobody hears the answer.
+    /// The write is applied, but its response is lost.
     After(usize),
 }
 
 pub struct Mortal {
     inner: KubeLifecycle,
-    /// `None`: it lives.
+    /// `None` if it never crashes.
     moment: Option<Moment>,
     writes: AtomicUsize,
     died: Notify,
@@ -46,7 +45,7 @@ impl Mortal {
         Self { inner, moment: None, writes: AtomicUsize::new(0), died: Notify::new(), refused: Mutex::default() }
     }
 
-    /// Writes that broke a rule of the API server, each with its words.
+    /// The writes that the API server rejected, with its messages.
     pub fn refused(&self) -> Vec<String> {
         self.refused.lock().unwrap().clone()
     }
@@ -57,7 +56,7 @@ impl Mortal {
     }
 }
 
-/// One process that drives the evictions of these pods. `None`: it was killed.
+/// Drives the evictions of these pods. `None` if the process crashed.
 pub async fn killed(port: &Mortal, clock: &dyn Clock, namespace: &str, targets: &[Target]) -> Option<EvictResult> {
     let mut deaf = |_: jiff::Timestamp, _: &Event| {};
     tokio::select! {
@@ -66,7 +65,7 @@ pub async fn killed(port: &Mortal, clock: &dyn Clock, namespace: &str, targets: 
     }
 }
 
-/// The same to its end. `Mode::Request`: it is not known yet whether the cluster has controllers.
+/// Runs the evictions to completion. `Mode::Request` is for clusters that may have their own controllers.
 pub async fn process<L: Lifecycle + Sync>(
     lifecycle: &L,
     clock: &dyn Clock,
@@ -75,12 +74,12 @@ pub async fn process<L: Lifecycle + Sync>(
     mode: Mode,
     report: &mut (dyn FnMut(jiff::Timestamp, &Event) + Send),
 ) -> EvictResult {
-    // Kept, or nobody could send a signal any more.
+    // Keep the sender alive, so that the stop channel stays open.
     let (_signals, stops) = mpsc::unbounded_channel::<Stop>();
     process_until(lifecycle, clock, namespace, targets, (mode, stops), report).await
 }
 
-/// The same until somebody stops it.
+/// Runs the evictions until they complete or are stopped.
 pub async fn process_until<L: Lifecycle + Sync>(
     lifecycle: &L,
     clock: &dyn Clock,

@@ -1,12 +1,11 @@
-//! The parsers of texts that people and files bring, with arbitrary bytes and with damaged valid inputs: they answer,
-//! they never panic, and what they take means what it says.
+//! Fuzz tests of the input parsers. They must not panic, and accepted values must round-trip.
 
 use kapr::core::quantity::{Bytes, Millicores};
 use kapr::core::share::Steps;
 use kapr::source::{document, set};
 use proptest::prelude::*;
 
-/// A valid text with a few places changed, cut, doubled or filled.
+/// A valid text with a few random edits.
 fn damaged(texts: &'static [&'static str]) -> impl Strategy<Value = String> {
     let change = (
         any::<prop::sample::Index>(),
@@ -45,7 +44,7 @@ proptest! {
 
     #[test]
     fn quantities(text in damaged(QUANTITIES)) {
-        // What is read is shown in a form that reads as the same.
+        // A parsed value must round-trip through its display form.
         if let Ok(cpu) = Millicores::parse(&text) {
             prop_assert_eq!(Millicores::parse(&cpu.to_string()).unwrap(), cpu);
         }

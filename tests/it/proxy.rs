@@ -1,5 +1,5 @@
-//! A proxy for tests in front of any API server, real or the served sandbox. It speaks TLS, or its clients had no credentials. A hook sees
-//! each request before and after the server and says what goes wrong with it. May not: know the product.
+//! A fault-injecting proxy for a real or sandbox API server. It serves TLS, because clients send no credentials over
+//! plain HTTP. A hook picks the fault for each request. Must not depend on the product.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 
 use crate::tls::Authority;
 
-/// What the hook is told of a request.
+/// The parts of a request that the hook sees.
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub query: String,
@@ -33,38 +33,38 @@ impl Asked {
     }
 }
 
-/// What goes wrong.
+/// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wrong {
     Nothing,
-    /// This status instead of an answer; the server is not asked.
+    /// Returns this status without forwarding the request.
     Refused(u16),
-    /// The connection is reset; the server is not asked.
+    /// Resets the connection without forwarding the request.
     ResetBefore,
-    /// This status although the server has done it.
+    /// Forwards the request, then returns this status.
     RefusedAfter(u16),
-    /// The connection is reset although the server has done it.
+    /// Forwards the request, then resets the connection.
     ResetAfter,
-    /// Half of the answer, as if it were the whole.
+    /// Returns half of the body as a complete response.
     Cut,
-    /// Half of the answer, and the connection breaks.
+    /// Returns half of the body, then resets the connection.
     Torn,
     Late(Duration),
-    /// A watch that is closed after this time.
+    /// Closes a watch after this time.
     WatchClosed(Duration),
-    /// A watch that says after this time that its version is too old.
+    /// Ends a watch with a 410 event after this time.
     WatchExpired(Duration),
 }
 
 type Hook = Arc<dyn Fn(&Asked) -> Wrong + Send + Sync>;
 type ProxyBody = UnsyncBoxBody<Bytes, Reset>;
 
-/// The connection breaks here.
+/// An injected connection reset.
 #[derive(Debug, thiserror::Error)]
 #[error("reset by the proxy")]
 pub struct Reset;
 
-/// A running proxy; it stops when this is dropped.
+/// A running proxy, stopped on drop.
 pub struct Proxy {
     pub address: SocketAddr,
     authority: Authority,
@@ -80,16 +80,16 @@ struct Way {
 }
 
 impl Proxy {
-    /// In front of the server that this kubeconfig names; on threads of its own.
+    /// Proxies to the server in this kubeconfig, on a separate runtime.
     pub fn before(kubeconfig: &Path) -> Self {
         let text = std::fs::read_to_string(kubeconfig).unwrap();
         let config: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
         Self::to(config["clusters"][0]["cluster"]["server"].as_str().unwrap())
     }
 
-    /// In front of `http://…` or `https://…`, whose certificate is not looked at.
+    /// Proxies to an HTTP or HTTPS URL, without verifying its certificate.
     pub fn to(upstream: &str) -> Self {
-        // Another test of this process may have been first.
+        // Another test may already have installed the provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let hook: Arc<Mutex<Hook>> = Arc::new(Mutex::new(Arc::new(|_| Wrong::Nothing)));
@@ -120,12 +120,12 @@ impl Proxy {
         Self { address, authority, hook, _runtime: runtime }
     }
 
-    /// From now on requests go wrong as this says.
+    /// Sets the hook for subsequent requests.
     pub fn set(&self, hook: impl Fn(&Asked) -> Wrong + Send + Sync + 'static) {
         *self.hook.lock().unwrap() = Arc::new(hook);
     }
 
-    /// A kubeconfig that leads here, with these fields of a user.
+    /// A kubeconfig for this proxy, with the given user.
     pub fn kubeconfig(&self, user: &serde_json::Value) -> String {
         let cluster = json!({
             "server": format!("https://{}", self.address), "certificate-authority-data": self.authority.data(),
@@ -174,7 +174,7 @@ impl Way {
             parts.headers.remove(own);
         }
         let asked = self.client.request(parts.method, format!("{}{path}", self.upstream));
-        // A server that cannot be reached looks the same from behind a proxy that is reset.
+        // An unreachable upstream becomes a connection reset.
         let answer = asked.headers(parts.headers).body(bytes).send().await.map_err(|_| Reset)?;
         let (code, headers) = (answer.status(), kept(answer.headers()));
         let chunks = futures::stream::unfold(answer, |mut answer| async move {
@@ -190,7 +190,7 @@ impl Way {
     }
 }
 
-/// The headers of an answer that are not about how it was carried.
+/// The response headers, without those that describe framing.
 fn kept(headers: &HeaderMap) -> HeaderMap {
     let mut kept = headers.clone();
     for own in [CONTENT_LENGTH, TRANSFER_ENCODING] {
@@ -199,7 +199,7 @@ fn kept(headers: &HeaderMap) -> HeaderMap {
     kept
 }
 
-/// What an API server says with such a code; a 429 asks for a second of patience.
+/// The API server's response for a status code. A 429 has `Retry-After: 1`.
 fn status(code: u16) -> Response<ProxyBody> {
     let (reason, message) = match code {
         401 => ("Unauthorized", "Unauthorized"),
@@ -238,7 +238,7 @@ async fn halve(answer: Response<ProxyBody>, torn: bool) -> Result<Response<Proxy
     Ok(Response::from_parts(parts, StreamBody::new(pieces).boxed_unsync()))
 }
 
-/// The last event of a watch whose version is too old, as a real server has sent it.
+/// A 410 watch event, captured from a real server.
 const EXPIRED: &[u8] = include_bytes!("../fixtures/wire/expired.pb");
 
 fn end(answer: Response<ProxyBody>, after: Duration, last: &'static [u8]) -> Response<ProxyBody> {

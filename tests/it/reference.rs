@@ -1,4 +1,4 @@
-//! The generated files of the repository are what the code would write now.
+//! Checks that generated files and docs match the code.
 
 use std::path::Path;
 
@@ -12,7 +12,6 @@ fn generated_files_are_fresh() {
     assert!(names.is_empty(), "not fresh: {}\nrun `cargo run -- reference` and commit the result", names.join(", "));
 }
 
-/// Every exit code and every command that the documents for people speak of is one that exists.
 #[test]
 fn documents_name_commands_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -1,5 +1,5 @@
-//! TLS for the servers of tests: an authority of their own, whose certificates are made when a test begins. Without TLS a
-//! client has no credentials. May not: know the product.
+//! TLS for test servers, with a CA generated per test. Clients send credentials only over TLS. Must not depend on the
+//! product.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ fn params(name: &str, addresses: &[&str]) -> CertificateParams {
 
 impl Authority {
     pub fn new(name: &str) -> Self {
-        // Another test of this process may have been first.
+        // Another test may already have installed the provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -42,19 +42,19 @@ impl Authority {
         self.0.pem()
     }
 
-    /// As a kubeconfig has it.
+    /// The certificate as base64, for `certificate-authority-data`.
     pub fn data(&self) -> String {
         base64::engine::general_purpose::STANDARD.encode(self.pem())
     }
 
-    /// For a server at these addresses, or for a client.
+    /// Issues a server certificate for `addresses`, or a client certificate if there are none.
     pub fn issue(&self, name: &str, addresses: &[&str]) -> Identity {
         let key = KeyPair::generate().unwrap();
         let certificate = params(name, addresses).signed_by(&key, &self.0).unwrap();
         Identity { certificate: certificate.pem(), key: key.serialize_pem() }
     }
 
-    /// The server's side of TLS. A client may show a certificate of this authority, and need not.
+    /// A TLS acceptor that accepts, but does not require, client certificates from this CA.
     pub fn acceptor(&self, server: &Identity) -> TlsAcceptor {
         let mut clients = RootCertStore::empty();
         clients.add(self.0.der().clone()).unwrap();
@@ -66,11 +66,11 @@ impl Authority {
     }
 }
 
-/// TLS in front of a plain server, for as long as the runtime of the test lives.
+/// A TLS terminator for a plain HTTP server. It runs until the test's runtime ends.
 pub struct Front {
     pub address: SocketAddr,
     pub authority: Authority,
-    /// The server's own, as PEM.
+    /// The server certificate, as PEM.
     pub certificate: String,
 }
 

@@ -1,8 +1,8 @@
-//! What people who know kubectl type, and what they get for it.
+//! Usability for kubectl users: familiar command forms, `demo` and `sandbox`.
 
 use super::process::{Cluster, Desk, Ended};
 
-/// The output of a command that is done.
+/// Asserts success and returns stdout.
 #[track_caller]
 fn done(ended: Ended) -> String {
     assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -44,8 +44,7 @@ mod embedded {
 
     use super::super::process::Desk;
 
-    /// Reads what the child says until a line has the words, does something, and sends Ctrl-C. Returns everything that was
-    /// said, and the exit code.
+    /// Waits for `words` on stderr, runs `meanwhile`, then sends SIGINT. Returns stderr and the exit code.
     fn interrupted(mut child: Child, words: &str, meanwhile: impl FnOnce()) -> (String, Option<i32>) {
         let (mut said, mut stderr) = (String::new(), BufReader::new(child.stderr.take().unwrap()));
         while !said.contains(words) {

@@ -1,5 +1,5 @@
-//! Files, flags and names that somebody wrote wrong or with bad intent: one sentence that names the object and the next
-//! step, the documented exit code, nothing changed.
+//! Invalid and malicious files, flags and names. Each must produce one actionable error and the documented exit code,
+//! and change nothing.
 
 use std::fmt::Write as _;
 
@@ -90,7 +90,7 @@ fn a_pipe_that_nobody_writes_to_is_waited_for_with_a_word() {
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(child.stderr.take().unwrap()), &mut line).unwrap();
     assert_eq!(line, "waiting for pipe: it has not been written to its end yet (Ctrl-C gives up)\n");
-    // Whoever comes late is heard.
+    // A late writer is still read.
     std::fs::write(&pipe, with("  containers:\n  - name: app\n    requests: {cpu: 1}\n")).unwrap();
     assert!(child.wait_with_output().unwrap().status.success());
 }
@@ -152,7 +152,7 @@ fn names_stay_in_their_place_of_a_path(#[case] verb: &str) {
     let desk = Desk::new();
     for name in ["deploy/../x", "deploy/..", "deploy/a%2e", "deploy/a\x1b[2J", "deploy/a\u{202e}b"] {
         let ended = desk.run(&[verb, name, "-n", "shop", "--server=http://127.0.0.1:1"]);
-        // Whichever is noticed first: nothing was sent.
+        // Either the name or the unreachable server is reported first. Neither sends a request.
         assert!(matches!(ended.code, Some(1 | 2)), "{ended:?}");
         super::process::harmless(&ended.stderr);
     }

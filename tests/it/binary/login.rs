@@ -1,4 +1,4 @@
-//! Credential plugins that talk: what they say is there while they still wait, on a terminal and in a log.
+//! Interactive credential plugins, whose output must be visible while they wait.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Write as _};
@@ -44,11 +44,11 @@ async fn an_address_to_log_in_at_is_seen_while_the_plugin_waits() {
     tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
 }
 
-/// A terminal, and what a person sees on it.
+/// A pseudo-terminal with an emulated screen.
 struct Terminal {
     keys: File,
     screen: Arc<Mutex<vt100::Parser>>,
-    /// The program's side.
+    /// The child's end of the pseudo-terminal.
     side: File,
 }
 

@@ -1,5 +1,4 @@
-//! The real binary against hostile input, broken servers and the embedded cluster: what it says, how it ends, and what
-//! it never says.
+//! Tests of the built binary against bad input, broken servers and the sandbox.
 
 mod admission;
 mod argo;

@@ -1,4 +1,4 @@
-//! One run of the binary, with an environment of its own, and what every end of it has to be like.
+//! The harness that runs the binary in an isolated environment and checks its output.
 
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use kapr::sandbox::{Sandbox, SandboxConfig};
 use tempfile::TempDir;
 
-/// A folder to be called in, with a kubeconfig if there is a cluster.
+/// A temporary working and home directory, with a kubeconfig if there is a cluster.
 pub struct Desk {
     pub dir: TempDir,
 }
 
-/// How one command ended.
+/// The output of a finished command.
 #[derive(Debug)]
 pub struct Ended {
     pub code: Option<i32>,
@@ -19,7 +19,7 @@ pub struct Ended {
     pub stderr: String,
 }
 
-/// Longer than any refusal takes; a command that waits for ever fails here.
+/// Timeout for a command, so that a hang fails the test.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 impl Desk {
@@ -47,10 +47,10 @@ impl Desk {
         command
     }
 
-    /// Runs to the end.
+    /// Runs a command to completion.
     pub fn run(&self, args: &[&str]) -> Ended {
         let mut child = self.command(args).spawn().unwrap();
-        // Read beside the waiting: a full pipe would stop the child.
+        // Drain the pipes concurrently, because a full pipe would block the child.
         let (out, err) = (read(child.stdout.take().unwrap()), read(child.stderr.take().unwrap()));
         let end = Instant::now() + PATIENCE;
         let mut late = false;
@@ -83,7 +83,7 @@ impl From<Output> for Ended {
 }
 
 impl Ended {
-    /// Refused with this code and these words: an `error:`, no trace of a panic, nothing that a terminal would obey.
+    /// Asserts the exit code and a single `error:` with these fragments, without a panic or control characters.
     #[track_caller]
     pub fn refused(&self, code: i32, words: &[&str]) {
         assert_eq!(self.code, Some(code), "{self:?}");
@@ -99,7 +99,7 @@ impl Ended {
     }
 }
 
-/// Nothing but lines of visible characters.
+/// Asserts that the text has no control or invisible characters other than newlines.
 #[track_caller]
 pub fn harmless(text: &str) {
     let bad = text.chars().find(|c| {
@@ -109,7 +109,7 @@ pub fn harmless(text: &str) {
     assert!(bad.is_none(), "{bad:?} in {text:?}");
 }
 
-/// The embedded cluster over HTTP, in the time of the clock, with a Deployment `web` of three pods.
+/// The sandbox served over HTTP in real time, with a three-pod Deployment `web`.
 pub struct Cluster {
     pub sandbox: Sandbox,
     pub served: kapr::sandbox::Served,
@@ -120,12 +120,12 @@ impl Cluster {
         Self::with(desk, str::to_owned).await
     }
 
-    /// The same with another manifest.
+    /// Starts with a modified manifest.
     pub async fn with(desk: &Desk, change: impl Fn(&str) -> String) -> Self {
         Self::like(desk, SandboxConfig::default(), change).await
     }
 
-    /// The same on another cluster.
+    /// Starts with a custom sandbox configuration and a modified manifest.
     pub async fn like(desk: &Desk, config: SandboxConfig, change: impl Fn(&str) -> String) -> Self {
         let sandbox = Sandbox::start(config).await;
         let manifest = change(&crate::runs::stage::WEB.replace("replicas: 11", "replicas: 3"));
@@ -139,7 +139,7 @@ impl Cluster {
         Self { sandbox, served }
     }
 
-    /// No pod was ever patched, and there is no record and no lease.
+    /// Asserts that no pod was resized and that no record or lease exists.
     #[track_caller]
     pub fn is_untouched(&self) {
         let view = self.sandbox.view();

@@ -1,4 +1,4 @@
-//! Rights that are missing before a run: named, with the YAML that grants them, by `check` and by the preflight.
+//! Missing permissions, as reported by `check` and the preflight together with the RBAC manifests that grant them.
 
 use kapr::sandbox::Denied;
 
@@ -38,7 +38,7 @@ async fn a_plan_says_that_the_revision_is_denied() {
     let json = desk.run(&[&plan[..], &["-o", "json"]].concat());
     let json: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     assert_eq!(json["denied"]["cause"]["reason"], "Infeasible");
-    // Without --exit-code a plan is a plan.
+    // Without --exit-code, a plan exits with 0.
     assert_eq!(desk.run(&plan[..5]).code, Some(0));
     drop(cluster);
 }

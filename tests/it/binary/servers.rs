@@ -1,4 +1,4 @@
-//! Servers that are no API servers, or do not answer like one.
+//! Endpoints that are not API servers or that return malformed responses.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -7,7 +7,7 @@ use rstest::rstest;
 
 use super::process::Desk;
 
-/// Answers every connection with these bytes and closes it.
+/// Serves these bytes on every connection, then closes it.
 fn answering(bytes: Vec<u8>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -27,7 +27,7 @@ fn http(status: &str, header: &str, body: &str) -> Vec<u8> {
         .into_bytes()
 }
 
-/// A connection that breaks is tried again as long as there is time.
+/// A short timeout, because a broken connection is retried until the deadline.
 const IMPATIENT: &str = "--request-timeout=3s";
 
 const JSON: &str = "Content-Type: application/json";
@@ -106,6 +106,6 @@ fn a_version_cannot_draw_on_the_terminal() {
     let checked = desk.run(&["check", "--server", &server]);
     assert!(checked.stdout.contains("server version v1.37.2\n"), "{}", checked.stdout);
     super::process::harmless(&checked.stdout);
-    // The same answer to every question is no verdict about rights.
+    // A response that is not an access review must not be reported as a denial.
     assert!(!checked.stdout.contains("no right to"), "{}", checked.stdout);
 }

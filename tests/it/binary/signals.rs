@@ -1,11 +1,11 @@
-//! Signals to the process, as programs around it send them.
+//! Signal handling of the binary.
 
 use std::process::Command;
 use std::time::Duration;
 
 use super::process::{Cluster, Desk, Ended};
 
-/// `timeout` sends its signal to the process and to the process's group.
+/// `timeout` signals both the process and its process group.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_signals_within_a_moment_are_one_wish() {
     let desk = Desk::new();
@@ -22,7 +22,7 @@ async fn two_signals_within_a_moment_are_one_wish() {
     assert!(Command::new("sh").args(["-c", &both]).status().unwrap().success());
     let ended = Ended::from(child.wait_with_output().unwrap());
     assert!(matches!(ended.code, Some(130 | 143)), "{ended:?}");
-    // It stopped safely: with a result, and without the lease.
+    // A graceful stop prints a result and releases the lease.
     assert!(ended.stdout.lines().last().unwrap().contains("\"outcome\":\"Interrupted\""), "{}", ended.stdout);
     let view = cluster.sandbox.view();
     let holders = view.list("leases", "shop").into_iter().filter_map(|lease| lease["spec"]["holderIdentity"].as_str());

@@ -1,4 +1,4 @@
-//! Numbers that other tools write, and a source that changes while a run is in flight, on the embedded cluster.
+//! Third-party recommendation sources and `--follow`, on the sandbox.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
     let planned = run(&["plan", "--from", "vpa/web", "-o", "json"]);
     assert_eq!(planned.code, Some(0), "{planned:?}");
-    // The limit was twice the request, and stays so.
+    // The limit stays at twice the request.
     assert!(planned.stdout.contains("201326592") || planned.stdout.contains("192Mi"), "{}", planned.stdout);
     assert_eq!(planned.stderr, "left out of vpa/web:1: containers that deployment/web does not have: istio-proxy\n");
     desk.put("vpa.yaml", AUTOSCALER);
@@ -44,7 +44,7 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     cluster.is_untouched();
 }
 
-/// The autoscaler fits its values into the LimitRange before it uses them.
+/// The VPA also fits its values to the LimitRange before applying them.
 #[tokio::test(flavor = "multi_thread")]
 async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
     let desk = Desk::new();
@@ -73,7 +73,7 @@ async fn a_run_gives_way_to_what_its_source_wants_now() {
         )
     };
     desk.put("web.yaml", file("150m"));
-    // The first pause is longer than the test may take: only the new recommendation ends it.
+    // The pause outlasts the test's timeout, so only the new recommendation can end it.
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=1m", "--yes", "--follow", "-o", "json", "-n", "shop"];
     let child = desk.command(&[&["rollout", "-f", "web.yaml"], &flags[..]].concat()).spawn().unwrap();
     let at = |cpu: &'static str| {

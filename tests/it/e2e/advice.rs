@@ -1,4 +1,4 @@
-//! What tools recommend, on clusters that add to it: a `LimitRange`, the injector of a service mesh, and Flux.
+//! Recommender output on clusters with a `LimitRange`, an HPA, a sidecar injector or Flux.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ fn what_tools_recommend_is_made_to_fit(#[values(V1_38)] version: Version) {
     let left_out = "1 entry: deployment/api (container \"app\": requests.cpu 120m is above";
     assert!(planned.stderr.contains(left_out), "{}", planned.stderr);
 
-    // The default limit is ten times the request, so the largest limit allows a tenth of it.
+    // The default limit is ten times the request, so the request is capped at a tenth of the maximum.
     let file = put("vpa.json", autoscaler(&[("app", "300m")]));
     let ran = place.kapr(&[&["rollout", "-f", &file], &AT_ONCE[..]].concat()).expect(0);
     assert!(ran.stderr.contains("app requests.cpu 100m instead of 300m"), "{}", ran.stderr);
@@ -59,7 +59,7 @@ fn what_tools_recommend_is_made_to_fit(#[values(V1_38)] version: Version) {
     place.assert_all_at("web", "limits.cpu", "1");
 }
 
-/// The autoscaler measures the request: the tool's new one is left to it.
+/// The HPA scales on the request, so the recommended request is skipped.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) {
@@ -83,7 +83,7 @@ fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) 
     assert!(planned.stdout.contains(told), "{}", planned.stdout);
 }
 
-/// As the injector of a mesh does, for the pods of one namespace.
+/// A policy that injects a sidecar into the namespace's pods, as a service mesh does.
 fn injector(place: &Place) -> String {
     let name = &place.namespace;
     format!(
@@ -146,7 +146,7 @@ fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] versi
     }
 }
 
-/// Applied as Flux applies it, under its name.
+/// Applies the manifest with Flux's field manager.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn who_clears_a_policy_is_told_what_the_next_sync_does(#[values(V1_37)] version: Version) {
@@ -178,7 +178,7 @@ fn who_clears_a_policy_is_told_what_the_next_sync_does(#[values(V1_37)] version:
         cleared.stderr
     );
     assert!(cleared.stderr.contains("kubectl kapr export deployment/web"), "{}", cleared.stderr);
-    // It is true.
+    // The next sync does what the warning predicted.
     place.try_kubectl(&sync, &manifest.to_string()).unwrap();
     assert_eq!(cpu(), "20m");
 }

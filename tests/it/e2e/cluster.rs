@@ -1,4 +1,4 @@
-//! A namespace of its own on a running cluster, seen and changed through kubectl. May not: know the product.
+//! A test namespace on a real cluster, accessed through kubectl. Must not depend on the product.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// The clusters that the tests know.
+/// The Kubernetes versions under test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Version {
     V1_38,
@@ -27,7 +27,7 @@ impl Version {
     }
 }
 
-/// A namespace that goes away with the test.
+/// A namespace that is deleted on drop.
 pub struct Place {
     pub namespace: String,
     pub kubeconfig: PathBuf,
@@ -35,7 +35,7 @@ pub struct Place {
     dir: PathBuf,
 }
 
-/// A pod as the API server tells it.
+/// A pod as returned by the API server.
 #[derive(Clone, Debug)]
 pub struct Pod {
     pub name: String,
@@ -44,10 +44,10 @@ pub struct Pod {
     pub json: Value,
 }
 
-/// How long anything may take before the test fails: long because machines are slow, never because the answer takes time.
+/// Timeout for every wait. It is generous because test machines can be slow.
 pub const PATIENCE: Duration = Duration::from_mins(4);
 
-/// Asks until it is answered.
+/// Polls until `ask` returns a value.
 pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -56,8 +56,7 @@ pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
             return answer;
         }
         assert!(Instant::now() < end, "not seen within {PATIENCE:?}: {what}");
-        // A fifth of the time at most goes into asking: every kubectl is a process that starts, and the node that is
-        // asked about runs on the same processors.
+        // Spend at most a fifth of the time polling: each kubectl process competes with the node for CPU.
         std::thread::sleep((asked.elapsed() * 4).max(Duration::from_millis(50)));
     }
 }
@@ -71,16 +70,16 @@ impl Place {
         };
         let kubectl = std::fs::read_to_string(dir.join("kubectl-dir"))
             .map_or_else(|_| PathBuf::from("kubectl"), |folder| PathBuf::from(folder.trim()).join("kubectl"));
-        // Tests of one subject may run in one process.
+        // Tests with the same subject may share a process.
         let namespace = format!("e2e-{subject}-{}-{}", std::process::id(), PLACES.fetch_add(1, Ordering::Relaxed));
         let place = Self { namespace, kubeconfig: dir.join("kubeconfig"), kubectl, dir };
         place.kubectl(&["create", "namespace", &place.namespace]);
-        // Pods are refused until it is there.
+        // Admission rejects pods until it exists.
         wait_for("the default service account", || place.try_kubectl(&["get", "serviceaccount", "default"], "").ok());
         place
     }
 
-    /// The same for a test that needs the node for itself: the pods of the tests before it are gone.
+    /// Like `open`, but also waits for earlier namespaces to terminate, so the test has the node to itself.
     pub fn alone(version: Version, subject: &str) -> Self {
         let place = Self::open(version, subject);
         wait_for("the end of earlier namespaces", || {
@@ -90,8 +89,7 @@ impl Place {
         place
     }
 
-    /// Takes one of the cluster's processes away, or brings it back: `["stop", "etcd", "--kill"]`. Needs `KAPR_KUBE_DIR`,
-    /// the folder of the script that brought the cluster up.
+    /// Stops or starts a cluster component, such as `["stop", "etcd", "--kill"]`, with the script in `KAPR_KUBE_DIR`.
     pub fn cluster(&self, args: &[&str]) {
         let folder = std::env::var_os("KAPR_KUBE_DIR").expect("KAPR_KUBE_DIR is set by tests/e2e.sh");
         let mut command = Command::new(PathBuf::from(folder).join("cluster"));
@@ -99,17 +97,17 @@ impl Place {
         assert!(ran.status.success(), "cluster {args:?}: {}", String::from_utf8_lossy(&ran.stderr));
     }
 
-    /// The folder of the cluster.
+    /// The cluster's state directory.
     pub fn dir(&self) -> &str {
         self.dir.to_str().unwrap()
     }
 
-    /// Whether the cluster was brought up with this.
+    /// Whether the cluster was started with this component.
     pub fn has(&self, part: &str) -> bool {
         self.dir.join(part).exists()
     }
 
-    /// The folder of tools that come with the clusters.
+    /// Unpacks a tool bundled with the clusters and returns its directory.
     pub fn unpack(name: &str) -> PathBuf {
         let folder = std::env::var_os("KAPR_KUBE_DIR").expect("KAPR_KUBE_DIR is set by tests/e2e.sh");
         let ran = Command::new(PathBuf::from(folder).join("cluster")).args(["unpack", name]).output().unwrap();
@@ -133,7 +131,7 @@ impl Place {
         command
     }
 
-    /// What kubectl said on stdout, or on stderr when it failed.
+    /// Runs kubectl. Returns stdout, or stderr on failure.
     pub fn try_kubectl(&self, args: &[&str], stdin: &str) -> Result<String, String> {
         let mut child = self
             .command(args)
@@ -160,7 +158,7 @@ impl Place {
         self.try_kubectl(&["apply", "-f", "-"], &manifest.to_string()).unwrap();
     }
 
-    /// Hands a manifest to a verb of kubectl such as `replace`, again where a controller wrote in the same moment.
+    /// Passes a manifest to a kubectl verb such as `replace`, retrying on conflict.
     pub fn send(&self, how: &[&str], manifest: &Value) -> String {
         let (args, text) = ([how, &["-f", "-"]].concat(), manifest.to_string());
         wait_for(&format!("kubectl {how:?}"), || match self.try_kubectl(&args, &text) {
@@ -169,20 +167,20 @@ impl Place {
         })
     }
 
-    /// Waits until kubectl is content with this workload.
+    /// Waits for `kubectl rollout status` to succeed.
     #[track_caller]
     pub fn rolled_out(&self, workload: &str) {
         self.kubectl(&["rollout", "status", workload, &format!("--timeout={}s", PATIENCE.as_secs())]);
     }
 
-    /// Applies a workload and waits until so many of its pods are ready.
+    /// Applies a workload and waits until `pods` pods are ready.
     pub fn start(&self, manifest: &Value, pods: usize) -> Vec<Pod> {
         self.apply(manifest);
         let name = manifest["metadata"]["name"].as_str().unwrap();
         self.ready_pods(name, pods)
     }
 
-    /// The pods of the workload as soon as exactly so many are there and ready.
+    /// Waits until the workload has exactly `count` pods, all ready.
     pub fn ready_pods(&self, name: &str, count: usize) -> Vec<Pod> {
         wait_for(&format!("{count} ready pods of {name}"), || {
             let pods = self.pods(name);
@@ -190,7 +188,7 @@ impl Place {
         })
     }
 
-    /// The pods of the workload (label `app`) that are not on their way out, by name.
+    /// The workload's non-terminating pods (by label `app`), sorted by name.
     pub fn pods(&self, name: &str) -> Vec<Pod> {
         let list = self.get(&["pods", "--show-managed-fields", "-l", &format!("app={name}")]);
         let mut pods = list["items"]
@@ -204,12 +202,12 @@ impl Place {
         pods
     }
 
-    /// How many pods of the workload ask for this value of `app` and have it, e.g. `requests.cpu`.
+    /// Counts the pods whose `app` container has this value in spec and status. `key` is such as `requests.cpu`.
     pub fn count_at(&self, name: &str, key: &str, value: &str) -> usize {
         self.pods(name).iter().filter(|pod| pod.has("app", key, value)).count()
     }
 
-    /// Every pod asks for this value and has it.
+    /// Asserts that every pod has this value in spec and status.
     #[track_caller]
     pub fn assert_all_at(&self, name: &str, key: &str, value: &str) {
         let pods = self.pods(name);
@@ -220,7 +218,7 @@ impl Place {
         assert!(!pods.is_empty() && others.is_empty(), "not at {key}={value}:\n{others}");
     }
 
-    /// Resizes one pod as somebody else would.
+    /// Resizes a pod with kubectl, as another client would.
     pub fn resize_by_hand(&self, pod: &str, container: &str, resources: &Value) {
         let patch = serde_json::json!({"spec": {"containers": [{"name": container, "resources": resources}]}});
         self.kubectl(&["patch", "pod", pod, "--subresource", "resize", "--patch", &patch.to_string()]);
@@ -250,7 +248,7 @@ impl Pod {
         all.into_iter().find(|each| each["name"] == container).cloned().unwrap_or_default()
     }
 
-    /// What the pod asks for and what it has, for a key such as `limits.memory`; `None` where it has none.
+    /// The spec and status values for a key such as `limits.memory`.
     pub fn values(&self, container: &str, key: &str) -> (Option<String>, Option<String>) {
         let (kind, resource) = key.split_once('.').unwrap();
         let spec = &self.json["spec"];

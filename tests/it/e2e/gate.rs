@@ -1,5 +1,4 @@
-//! The way of one process to a real API server, which ends at one of its writes: the write does not get there, or its answer
-//! does not come back.
+//! A proxy to a real API server that hangs at a chosen write, either before forwarding it or before responding.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -18,7 +17,7 @@ use tokio::net::TcpListener;
 
 use super::Place;
 
-/// Counted in writes from 1.
+/// The write to hang at, counted from 1.
 #[derive(Clone, Copy, Debug)]
 pub enum Moment {
     Before(usize),
@@ -27,7 +26,7 @@ pub enum Moment {
 
 pub struct Gate {
     pub kubeconfig: PathBuf,
-    /// Tells that the moment has come.
+    /// Signals that the write was reached.
     pub closed: mpsc::Receiver<()>,
     _folder: TempDir,
     _serving: tokio::runtime::Runtime,
@@ -91,7 +90,7 @@ async fn pass(
 ) -> Result<Response<http_body_util::combinators::BoxBody<bytes::Bytes, hyper::Error>>, hyper_util::client::legacy::Error>
 {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
-    // Questions about rights change nothing.
+    // Access reviews and dry runs are not writes.
     let is_write = request.method() != "GET" && !path.contains("authorization.k8s.io") && !path.contains("dryRun=All");
     let number = if is_write { way.writes.fetch_add(1, Ordering::SeqCst) + 1 } else { 0 };
     if matches!(way.moment, Moment::Before(at) if at == number) {

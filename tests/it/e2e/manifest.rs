@@ -1,8 +1,8 @@
-//! Workloads of the tests: small pods that do nothing, unless told otherwise.
+//! Test workloads: small pods that sleep by default.
 
 use serde_json::{Value, json};
 
-/// What every container begins with.
+/// The initial requests of every container.
 pub const CPU: &str = "20m";
 pub const MEMORY: &str = "16Mi";
 
@@ -17,14 +17,14 @@ pub fn container(name: &str) -> Value {
     })
 }
 
-/// One that runs a script instead.
+/// A container that runs a script.
 pub fn script(name: &str, script: &str) -> Value {
     let mut container = container(name);
     container["command"] = json!(["sh", "-c", script]);
     container
 }
 
-/// One that restarts when this resource is resized.
+/// Makes a container restart when this resource is resized.
 pub fn restarting(mut container: Value, resource: &str) -> Value {
     container["resizePolicy"] = json!([{"resourceName": resource, "restartPolicy": "RestartContainer"}]);
     container
@@ -34,7 +34,7 @@ pub fn deployment(name: &str, replicas: usize) -> Value {
     workload("Deployment", name, replicas, vec![container("app")])
 }
 
-/// A workload of any kind. Its pods end at once when they are deleted.
+/// A workload of any kind, with a one-second termination grace period.
 #[expect(clippy::needless_pass_by_value, reason = "called with vec!")]
 pub fn workload(kind: &str, name: &str, replicas: usize, containers: Vec<Value>) -> Value {
     let labels = json!({"app": name});

@@ -1,9 +1,8 @@
-//! The real binary on real clusters, one file for each subject. What is asserted is what kubectl sees, what the process
-//! said, and what the record holds.
+//! End-to-end tests of the binary on real clusters. They assert on kubectl's view, the process output and the record.
 //!
-//! `tests/e2e.sh` brings the clusters up and takes them down. A test runs on the cluster whose folder `KAPR_E2E_138`,
-//! `KAPR_E2E_137` or `KAPR_E2E_134` names. Each test declares its versions with `#[values(V1_38, …)]`, which puts them into its name.
-//! The newest version is enough, unless the API server, the kubelet or a controller may behave differently.
+//! `tests/e2e.sh` starts the clusters and sets `KAPR_E2E_138`, `KAPR_E2E_137` or `KAPR_E2E_134` to their directories.
+//! Each test declares its versions with `#[values(V1_38, …)]`, which adds them to its name. The newest is enough unless
+//! the API server, kubelet or a controller differs between versions.
 
 mod adopt;
 mod advice;

@@ -1,4 +1,4 @@
-//! The binary as a process: with a home directory of its own, to the end or in the background.
+//! The harness that runs the binary against a test namespace, in the foreground or background.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -10,17 +10,17 @@ use tempfile::TempDir;
 
 use super::cluster::{PATIENCE, Place, wait_for};
 
-/// A process that has ended.
+/// The output of a finished process.
 #[derive(Debug)]
 pub struct Ran {
     pub stdout: String,
     pub stderr: String,
-    /// `None` when a signal ended it.
+    /// `None` if it was killed by a signal.
     pub code: Option<i32>,
     pub took: Duration,
 }
 
-/// A process at work. It does not outlive the test.
+/// A running process, killed on drop.
 pub struct Running {
     child: Child,
     files: TempDir,
@@ -28,12 +28,12 @@ pub struct Running {
 }
 
 impl Place {
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     pub fn kapr(&self, args: &[&str]) -> Ran {
         self.spawn(args).end()
     }
 
-    /// `rollout deployment/NAME --set SET` with short pauses and more flags, as JSON lines, to its end.
+    /// Runs `rollout deployment/NAME --set SET` to completion, with short pauses and JSON output.
     pub fn rollout(&self, name: &str, set: &str, more: &[&str]) -> Ran {
         self.spawn_rollout(name, set, more).end()
     }
@@ -43,7 +43,7 @@ impl Place {
         self.spawn(&[&["rollout", &workload, "--set", set, "--yes", "-o", "json"], &QUICK[..], more].concat())
     }
 
-    /// Starts a command from an empty home directory: what it knows of earlier ones is in the cluster.
+    /// Starts a command with an empty home directory, so that all state comes from the cluster.
     pub fn spawn(&self, args: &[&str]) -> Running {
         let files = tempfile::tempdir().unwrap();
         let home = files.path().join("home");
@@ -67,7 +67,7 @@ impl Place {
     }
 }
 
-/// Flags of most runs: the waits that people want are no use to a test.
+/// Flags that shorten the default waits.
 pub const QUICK: [&str; 4] = ["--pause=1s", "--min-ready=1s", "--resize-timeout=3m", "--deferred-timeout=3m"];
 
 impl Running {
@@ -87,7 +87,7 @@ impl Running {
         whole.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// The first event that fits; fails when the process ends before it.
+    /// Waits for the first matching event. Fails if the process exits first.
     #[track_caller]
     pub fn wait_event(&mut self, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
         wait_for(what, || {
@@ -103,7 +103,7 @@ impl Running {
         })
     }
 
-    /// Whether there is such an event before the process ends.
+    /// Whether a matching event occurs before the process exits.
     pub fn has_event(&mut self, fits: impl Fn(&Value) -> bool) -> bool {
         wait_for("an event or the end", || {
             let ended = self.child.try_wait().unwrap().is_some();
@@ -112,7 +112,7 @@ impl Running {
         })
     }
 
-    /// Waits until the pause after this step (from 0).
+    /// Waits until this step, counted from 0, is at target.
     #[track_caller]
     pub fn wait_at_target(&mut self, step: usize) {
         self.wait_event(&format!("step {step} at target"), |event| {
@@ -135,7 +135,7 @@ impl Running {
         self.end()
     }
 
-    /// Waits for the end.
+    /// Waits for the process to exit.
     pub fn end(mut self) -> Ran {
         let status: ExitStatus = {
             let end = std::time::Instant::now() + PATIENCE;
@@ -184,7 +184,7 @@ impl Ran {
         self.events().into_iter().filter(|event| event["kind"] == kind).collect()
     }
 
-    /// The last line; it repeats the exit code.
+    /// The final `Result` event. Also checks its exit code.
     #[track_caller]
     pub fn result(&self) -> Value {
         let last = self.events().pop().unwrap_or_default();
@@ -193,7 +193,7 @@ impl Ran {
         last
     }
 
-    /// Names of the pods that each step took.
+    /// The pods that each step selected.
     pub fn taken(&self) -> Vec<Vec<String>> {
         let names = |event: &Value| {
             let pods = event["pods"].as_array().unwrap();
@@ -202,7 +202,7 @@ impl Ran {
         self.of_kind("StepStarted").iter().map(names).collect()
     }
 
-    /// What was said of pods in this state.
+    /// The messages of pod events with this state.
     pub fn said(&self, state: &str) -> Vec<String> {
         let pods = self.of_kind("Pod").into_iter().filter(|event| event["state"] == state);
         pods.map(|event| event["message"].as_str().unwrap_or_default().to_owned()).collect()

@@ -1,4 +1,4 @@
-//! What RBAC itself says: the document is enough, the built-in roles are not, and a right can go in the middle of a run.
+//! Real RBAC: docs/rbac.yaml is sufficient, the built-in roles are not, and a permission can be revoked during a run.
 
 use kapr::core::exit::Exit;
 use kapr::core::rollout::outcome::Stop;
@@ -11,7 +11,7 @@ use super::manifest::{CPU, deployment};
 
 const SET: &str = "app=requests.cpu=25m";
 
-/// The rules of `kapr-rollout` in docs/rbac.yaml, except those of this resource.
+/// The rules of `kapr-rollout` in docs/rbac.yaml, without this resource.
 fn rules(without: &str) -> Value {
     let documents: Vec<Value> = serde_saphyr::from_multiple(include_str!("../../../docs/rbac.yaml")).unwrap();
     let role = documents.into_iter().find(|role| role["metadata"]["name"] == "kapr-rollout").unwrap();
@@ -23,7 +23,7 @@ fn rules(without: &str) -> Value {
     rules.into()
 }
 
-/// Makes a Role of them in the namespace of the test.
+/// Applies the rules as a Role in the test namespace.
 fn grant(place: &Place, rules: &Value) {
     place.apply(&json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "kapr"}, "rules": rules,
@@ -35,7 +35,7 @@ fn bind(place: &Place, user: &str) {
     wait_allowed(place, user, true, &["list", "pods"]);
 }
 
-/// The authorizer hears of a change a moment later.
+/// Waits for an RBAC change to reach the authorizer.
 fn wait_allowed(place: &Place, user: &str, allowed: bool, question: &[&str]) {
     let user = format!("--as={user}");
     super::wait_for("the authorizer to know", || {
@@ -100,7 +100,7 @@ fn the_built_in_roles_lack_what_is_named_and_printed(
     assert!(refused.stderr.contains("you may not patch pods/resize"), "{}", refused.stderr);
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 
-    // The YAML that the check prints is enough.
+    // The manifests that `check` prints are sufficient.
     place.try_kubectl(&["apply", "-f", "-"], &grant).unwrap();
     wait_allowed(&place, "eve", true, &["patch", "pods", "--subresource=resize"]);
     place.kapr(&["check", "--as=eve"]).expect(0);
@@ -141,7 +141,7 @@ fn a_right_that_goes_in_the_middle_stops_the_run(
     let record = place.record("deployment-web");
     assert!(record.folded.denied.is_empty());
     let run = record.active().unwrap();
-    // Where it could still be written down, it was.
+    // The stop is recorded if the record is still writable.
     if resource != "configmaps" && !resource.is_empty() {
         assert!(matches!(run.stopped, Some(Stop::Refused { .. })), "{:?}", run.stopped);
     }

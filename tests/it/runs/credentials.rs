@@ -1,5 +1,5 @@
-//! Credentials that change in the middle of a run: the client is made again and the run goes on; when the new ones are
-//! refused too, it stops and can be resumed. Over TLS, because only there a client has credentials.
+//! Credential rotation during a run. The run continues with the new credentials, or stops resumably if they are
+//! rejected too. Uses TLS, because credentials are not sent over plain HTTP.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::stage::{Actor, Stage, Wish, policy};
 use crate::proxy::{Proxy, Wrong};
 
-/// Where the credentials of a kubeconfig come from.
+/// The source of a kubeconfig's credentials.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum From {
     Kubeconfig,
@@ -38,20 +38,20 @@ impl From {
         }
     }
 
-    /// Somebody logs in.
+    /// Stores a new token, as a login would.
     fn log_in(self, proxy: &Proxy, folder: &Path, token: &str) {
         std::fs::write(folder.join("token"), token).unwrap();
         std::fs::write(folder.join("config"), proxy.kubeconfig(&self.user(folder))).unwrap();
     }
 }
 
-/// The waits of the sandbox are real here.
+/// Short waits, because these tests run in real time.
 fn quick() -> Policy {
     Policy { pause: Duration::from_millis(500), min_ready: Duration::from_millis(500), ..policy() }
 }
 
-/// A run through a proxy that lets `old` in until the first step is at target, and then `accepted` only. Somebody logs
-/// in with `new` at that moment.
+/// Runs a rollout through a proxy that accepts the token `old` until the first step is at target, and then only
+/// `accepted`. At that point the user logs in with `new`.
 async fn rotated(from: From, new: &str, accepted: &'static str) -> (Stage, RunResult, Vec<Event>) {
     let stage = Stage::eleven().await;
     let served = stage.sandbox.serve("127.0.0.1:0".parse().unwrap()).await.unwrap();
@@ -78,7 +78,7 @@ async fn rotated(from: From, new: &str, accepted: &'static str) -> (Stage, RunRe
     let (result, ()) = tokio::join!(act, log_in);
     let events = Mutex::lock(&events).unwrap().iter().map(|(_, event)| event.clone()).collect();
     drop(served);
-    // The proxy has a runtime of its own, which may not end on this one's thread.
+    // The proxy's runtime cannot be dropped on an async thread.
     tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
     (stage, result.unwrap(), events)
 }
@@ -100,7 +100,7 @@ async fn a_run_stops_when_the_new_ones_are_refused_too() {
     assert_eq!(result.exit_code, 7);
     assert!(result.next[0].contains("resume"), "{:?}", result.next);
 
-    // Nothing is denied, and whoever may goes on; the lease could not be given back, so it is watched first.
+    // The revision is not denied, and the run can be resumed.
     let record = stage.record().await;
     assert!(record.folded.denied.is_empty());
     assert!(record.active().is_some());

@@ -1,4 +1,4 @@
-//! What a run asks of the API server: where the server holds it back, and as one of a fleet.
+//! A run's API load under throttling and as part of a fleet.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn at_once() -> Policy {
     Policy { steps: "100%".parse().unwrap(), ..policy() }
 }
 
-/// So many pods on four nodes.
+/// A workload with this many pods on four nodes.
 async fn wide(pods: usize) -> Stage {
     let nodes = (1..=4).map(|at| NodeConfig::new(&format!("node-{at}"), "16", "16Gi")).collect();
     let config = SandboxConfig { nodes, version: Version::V1_38, ..SandboxConfig::default() };
@@ -43,7 +43,7 @@ fn reads(stage: &Stage, part: &str) -> usize {
     stage.sandbox.requests().iter().filter(|seen| seen.method == "GET" && seen.path.contains(part)).count()
 }
 
-/// The server works on four patches at once, and asks the others to come back in seven seconds.
+/// The server handles four patches at a time and throttles the rest with `Retry-After: 7`.
 #[tokio::test(start_paused = true)]
 async fn a_server_with_too_many_requests_gets_none_and_then_no_more_than_it_takes() {
     const TAKES: Duration = Duration::from_millis(100);
@@ -91,7 +91,7 @@ async fn one_sign_of_life_does_for_all_runs_but_not_for_long() {
     }
 }
 
-/// Before and after the pods have grown. `single`: how often a node is read by itself in the end.
+/// Compares cached and direct reads before and after a resize. `single` is the expected number of direct node reads.
 #[rstest]
 #[case::seen_once(20, None, 0)]
 #[case::the_cluster_is_larger_than_the_fleet(1, None, 2)]
@@ -127,7 +127,7 @@ async fn a_fleet_knows_of_nodes_what_each_would_say(
     assert_eq!(after, rooms(&stage.actor("bob")).await);
 }
 
-/// Like an outage: it says nothing about the values, and a rollback would not get through either.
+/// Throttling is treated like an outage: it is no evidence against the values, and would block a rollback too.
 #[tokio::test(start_paused = true)]
 async fn the_time_that_the_server_asks_for_fails_no_pod() {
     let stage = wide(3).await;

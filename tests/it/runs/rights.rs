@@ -1,5 +1,5 @@
-//! A right is lost in the middle of a run: it stops, says which right, and any operator who has the rights takes it up.
-//! And the other side of it: no call is made that docs/rbac.yaml does not grant.
+//! Permissions revoked during a run: the run stops, names the permission and can be resumed. Also checks that
+//! docs/rbac.yaml covers every request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::stage::{NAMESPACE, Stage, Wish, policy, web};
 
 const LEASES: &str = "coordination.k8s.io";
 
-/// Starts a rollout and takes the rights away as soon as pods of the first step are at target.
+/// Starts a rollout and revokes the permissions once the first pod is at target.
 async fn lose(stage: &Stage, denied: Vec<Denied>) -> RunResult {
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
@@ -28,7 +28,7 @@ async fn lose(stage: &Stage, denied: Vec<Denied>) -> RunResult {
         };
         sandbox.wait_until(Duration::from_mins(1), changed).await.unwrap();
         sandbox.deny(denied);
-        // Ends the open watch: a server checks rights when a watch is opened.
+        // Ends the open watch, because permissions are checked only when a watch starts.
         sandbox.compact();
     });
     let mut policy = policy();
@@ -61,7 +61,7 @@ async fn a_lost_right_stops_the_run_and_it_is_taken_up_later(
     stage.sandbox.deny(Vec::new());
     let record = stage.record().await;
     let run = record.active().expect("the run is not over");
-    // Every pod that differs has an intent.
+    // Every changed pod was recorded first.
     let changed = stage.cpus().iter().filter(|(asked, _)| asked != "100m").count();
     assert!(changed >= 1 && changed <= run.intents.len(), "{changed} of {}", run.intents.len());
     assert!(record.folded.denied.is_empty(), "nothing was found out about the revision");
@@ -106,7 +106,7 @@ async fn no_pod_restarts_against_budgets_that_cannot_be_read() {
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
 
-/// What RBAC calls a request: verb, group, resource with subresource.
+/// A request's RBAC attributes: verb, group, and resource with subresource.
 fn asked(seen: &Seen) -> Option<(String, String, String)> {
     let mut parts = seen.path.trim_start_matches('/').split('/');
     let group = match parts.next()? {
@@ -120,7 +120,7 @@ fn asked(seen: &Seen) -> Option<(String, String, String)> {
         rest.drain(..2);
     }
     let resource = *rest.first()?;
-    // Everybody who is logged in may ask what he may do.
+    // Every authenticated user may create self-reviews.
     if resource.ends_with("reviews") {
         return None;
     }
@@ -158,7 +158,7 @@ async fn no_call_needs_more_than_the_document_grants() {
 
 const WEBHOOK: &str = "admission webhook \"team.example.com\" denied the request: label team is required";
 
-/// A policy that came in the middle of a run. The answers have no reason, as those of real webhooks.
+/// A webhook installed during a run. As with real webhooks, its denials have no `reason`.
 #[rstest]
 #[case::record("/configmaps/kapr-deployment-web")]
 #[case::lease("/leases/kapr-deployment-web")]
@@ -194,7 +194,7 @@ async fn admission_that_lets_nothing_in_any_more_stops_the_run_and_it_is_taken_u
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
 
-/// Its webhook is away for a while, as during its own update: the run waits, and says for whom.
+/// A webhook is briefly unavailable, as during its own update. The run waits and names it.
 #[tokio::test(start_paused = true)]
 async fn a_webhook_that_does_not_answer_is_waited_for() {
     let stage = Stage::eleven().await;
@@ -218,7 +218,7 @@ async fn a_webhook_that_does_not_answer_is_waited_for() {
     assert!(told, "{:#?}", actor.told());
 }
 
-/// The way back is not let in either: every pod is named, with the words.
+/// The rollback is denied too, so each affected pod is listed with the webhook's message.
 #[tokio::test(start_paused = true)]
 async fn admission_that_refuses_the_patches_of_a_run_ends_it_with_its_words() {
     let stage = Stage::eleven().await;
