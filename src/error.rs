@@ -291,7 +291,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_error_is_a_line_whatever_the_cluster_said(bad in "([\\x00-\\x1f\\x7f-\\x9f\u{200b}-\u{200f}\u{2028}-\u{202e}]|\nerror: |\x1b\\[2J|[a-z ]){0,20}") {
+        fn server_text_cannot_add_lines_to_an_error(bad in "([\\x00-\\x1f\\x7f-\\x9f\u{200b}-\u{200f}\u{2028}-\u{202e}]|\nerror: |\x1b\\[2J|[a-z ]){0,20}") {
             let shown = CommandError::refused(format!("pod {bad} is not there")).hint(bad.clone()).render(usize::MAX);
             let lines = shown.split('\n').collect::<Vec<_>>();
             prop_assert_eq!(lines.len(), 3);
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_copied_keeps_its_lines() {
+    fn a_block_is_not_wrapped() {
         let shown = CommandError::refused("no").hint("apply:").block("a: 1\nb: \u{1b}[2J\n").render(12);
         assert_eq!(shown, "error: no\nhint: apply:\na: 1\nb: \\x1b[2J\n");
     }

@@ -60,7 +60,7 @@ mod tests {
     use crate::core::testing::{containers, pod};
 
     #[rstest]
-    #[case::as_asked("requests.cpu=30m,requests.memory=8Mi", 2, None)]
+    #[case::unchanged("requests.cpu=30m,requests.memory=8Mi", 2, None)]
     #[case::raised(
         "requests.cpu=50m,requests.memory=8Mi",
         2,
@@ -71,13 +71,13 @@ mod tests {
         2,
         Some("container app limits.cpu became 200m, not none: the policy changed it")
     )]
-    #[case::another_value_that_somebody_else_wrote("requests.cpu=30m,requests.memory=9Mi", 3, None)]
-    #[case::our_value_whoever_wrote(
+    #[case::other_key_changed_by_another_client("requests.cpu=30m,requests.memory=9Mi", 3, None)]
+    #[case::patched_key_with_a_concurrent_write(
         "requests.cpu=50m,requests.memory=9Mi",
         3,
         Some("container app requests.cpu became 50m, not 30m: the policy changed it")
     )]
-    fn what_became_of_a_resize(#[case] answer: &str, #[case] generation: i64, #[case] want: Option<&str>) {
+    fn detects_admission_mutations(#[case] answer: &str, #[case] generation: i64, #[case] want: Option<&str>) {
         let before = pod(&[("app", "requests.cpu=70m,requests.memory=8Mi")]);
         let resize = Resize::new(&before, containers(&[("app", "requests.cpu=30m")]), &Resources::default());
         let answered = PodView { generation, ..pod(&[("app", answer)]) };

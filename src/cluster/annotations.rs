@@ -82,13 +82,13 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case::by_nobody("app", json!("x"), &[])]
+    #[case::no_boost("app", json!("x"), &[])]
     #[case::by_an_autoscaler("vpaCpuStartupBoost/app", json!(r#"{"requests":{"cpu":"100m"},"limits":{}}"#), &["app"])]
     #[case::by_cpu_boost(OF_CPU_BOOST, json!(r#"{"initCPURequests":{"app":"1","log":"1"},"initCPULimits":{"app":"2"}}"#), &["app", "log"])]
-    #[case::at_work(OF_CPU_BOOST, json!(r#"{"state":"Active","initCPULimits":{"app":"2"}}"#), &["app"])]
-    #[case::over(OF_CPU_BOOST, json!(r#"{"state":"Reverted","initCPULimits":{"app":"2"}}"#), &[])]
-    #[case::not_to_be_read(OF_CPU_BOOST, json!("soon"), &[])]
-    fn who_has_a_startup_boost(#[case] key: &str, #[case] value: serde_json::Value, #[case] want: &[&str]) {
+    #[case::active(OF_CPU_BOOST, json!(r#"{"state":"Active","initCPULimits":{"app":"2"}}"#), &["app"])]
+    #[case::reverted(OF_CPU_BOOST, json!(r#"{"state":"Reverted","initCPULimits":{"app":"2"}}"#), &[])]
+    #[case::unparsable(OF_CPU_BOOST, json!("soon"), &[])]
+    fn detects_startup_boosts(#[case] key: &str, #[case] value: serde_json::Value, #[case] want: &[&str]) {
         let text = json!({"note": "y", key: value}).to_string();
         let found: Annotations = serde_json::from_str(&text).unwrap();
         assert_eq!(found.boosted.iter().map(|name| &**name).collect::<Vec<_>>(), want);

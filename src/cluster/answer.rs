@@ -81,7 +81,7 @@ mod tests {
 
     /// A webhook chooses its own status code. The messages in these tests are from Kubernetes 1.37.
     #[rstest]
-    fn a_webhook_that_says_no_is_heard_whatever_its_code(#[values(400, 401, 403, 409, 422, 429, 500)] code: u16) {
+    fn a_webhook_denial_is_recognized_with_any_code(#[values(400, 401, 403, 409, 422, 429, 500)] code: u16) {
         let words = "admission webhook \"team.example.com\" denied the request: label team is required";
         assert_eq!(Meaning::of(&status(code, words, &json!({}))), Meaning::Denied);
         let words = "admission webhook \"team.example.com\" denied the request without explanation";
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[rstest]
-    fn so_is_a_policy(#[values(403, 413, 422)] code: u16) {
+    fn a_policy_denial_is_recognized_with_any_code(#[values(403, 413, 422)] code: u16) {
         let said =
             "ValidatingAdmissionPolicy 'team' with binding 'team' denied request: every object needs the label team";
         let details = json!({"name": "x", "kind": "configmaps", "causes": [{"message": said}]});
@@ -107,12 +107,12 @@ mod tests {
         500, "Internal error occurred: failed calling webhook \"team.example.com\": failed to call webhook: the server is currently unable to handle the request",
         json!({"causes": [{"message": "failed calling webhook"}]}), Meaning::WebhookSilent
     )]
-    #[case::right(
+    #[case::missing_permission(
         403, "configmaps \"x\" is forbidden: User \"eve\" cannot patch resource \"configmaps\" in API group \"\" in the namespace \"shop\"",
         json!({"name": "x", "kind": "configmaps"}), Meaning::NoRight
     )]
     #[case::unknown_user(401, "Unauthorized", json!({}), Meaning::NoRight)]
-    #[case::namespace_ends(
+    #[case::namespace_terminating(
         403, "configmaps \"x\" is forbidden: unable to create new content in namespace shop because it is being terminated",
         json!({"causes": [{"reason": "NamespaceTerminating", "message": "namespace shop is being terminated"}]}),
         Meaning::NamespaceEnds
@@ -124,7 +124,7 @@ mod tests {
     )]
     #[case::much_too_large(413, "Request entity too large: limit is 3145728", json!({}), Meaning::TooLarge)]
     #[case::invalid(422, "ConfigMap \"x\" is invalid: data: Invalid value", json!({"kind": "ConfigMap"}), Meaning::Invalid)]
-    #[case::there_already(409, "configmaps \"x\" already exists", json!({"kind": "configmaps"}), Meaning::Conflict)]
+    #[case::already_exists(409, "configmaps \"x\" already exists", json!({"kind": "configmaps"}), Meaning::Conflict)]
     #[case::changed(
         409, "Operation cannot be fulfilled on configmaps \"x\": the object has been modified; please apply your changes to the latest version and try again",
         json!({"kind": "configmaps"}), Meaning::Conflict
@@ -137,7 +137,7 @@ mod tests {
     #[case::too_many(429, "The server has received too many requests and has asked us to try again later", json!({}), Meaning::Busy)]
     #[case::no_leader(500, "etcdserver: leader changed", json!({}), Meaning::Lost)]
     #[case::overloaded(503, "apiserver not ready", json!({}), Meaning::Lost)]
-    fn meanings(#[case] code: u16, #[case] words: &str, #[case] details: Value, #[case] expected: Meaning) {
+    fn classifies_api_errors(#[case] code: u16, #[case] words: &str, #[case] details: Value, #[case] expected: Meaning) {
         assert_eq!(Meaning::of(&status(code, words, &details)), expected);
     }
 }

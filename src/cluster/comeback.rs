@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_refusal_counts_except_just_after_the_first_answer() {
+    async fn auth_errors_are_transient_only_right_after_a_restart() {
         let comeback = Comeback::default();
         assert!(!comeback.is_early(StatusCode::FORBIDDEN));
         comeback.expect();

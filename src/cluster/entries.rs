@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_many_names_the_nearest_comes_first() {
+    fn a_truncated_list_starts_with_the_closest_name() {
         let mut entries = Entries::default();
         let names = (0..40).map(|i| format!("team-{i:02}")).chain(["prod-eu".to_owned(), "prod-us".to_owned()]);
         entries.add(Some(names.map(|name| Named { name, entry: None }).collect()), Path::new("config"));

@@ -189,18 +189,18 @@ mod tests {
     #[case::no_message(api("", "Forbidden", 403), "Forbidden (HTTP 403)")]
     #[case::nothing(api("", "", 500), "HTTP 500")]
     #[case::control_characters(api("a\u{1b}[2J\r\nb", "x", 400), "a [2J b")]
-    fn answers(#[case] error: kube::Error, #[case] expected: &str) {
+    fn formats_api_errors(#[case] error: kube::Error, #[case] expected: &str) {
         assert_eq!(explain(&error), expected);
     }
 
     #[test]
-    fn long_answers_are_cut() {
+    fn long_messages_are_truncated() {
         let text = explain(&api(&"word ".repeat(10_000), "x", 502));
         assert!(text.len() < 420 && text.ends_with('…'), "{text}");
     }
 
     #[test]
-    fn a_chain_says_each_thing_once() {
+    fn a_chain_omits_repeated_causes() {
         let inner = std::io::Error::other("no route");
         let outer = kube::Error::ReadEvents(inner);
         assert_eq!(chain(&outer), "Error reading events stream: no route");

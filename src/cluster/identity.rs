@@ -124,14 +124,14 @@ mod tests {
         "ann has both a credential plugin and an auth provider; only one of them can be used")]
     #[case::two_certificates(json!({"client-certificate": "a", "client-certificate-data": "b"}),
         "ann has both client-certificate and client-certificate-data; only one of them can be used")]
-    #[case::groups_of_nobody(json!({"token": "t", "as-groups": ["g"]}), "the impersonation of ann names no user (--as)")]
-    fn who_we_are_must_be_clear(#[case] user: serde_json::Value, #[case] expected: &str) {
+    #[case::groups_without_a_user(json!({"token": "t", "as-groups": ["g"]}), "the impersonation of ann names no user (--as)")]
+    fn ambiguous_credentials_are_rejected(#[case] user: serde_json::Value, #[case] expected: &str) {
         let user: AuthInfo = serde_json::from_value(user).unwrap();
         assert_eq!(check(&user, "ann").unwrap_err().to_string(), expected);
     }
 
     #[test]
-    fn flags_add_to_whom_the_kubeconfig_impersonates() {
+    fn impersonation_flags_merge_with_the_kubeconfig() {
         let user = json!({"as": "bob", "as-groups": ["g"], "as-user-extra": {"k": ["v"]}});
         let mut user: AuthInfo = serde_json::from_value(user).unwrap();
         let extras = vec![("l".to_owned(), "w".to_owned())];

@@ -252,7 +252,7 @@ users:
     }
 
     #[test]
-    fn what_is_empty_says_nothing() {
+    fn empty_values_are_ignored() {
         let first = "{current-context: '', clusters: null, contexts: [{name: prod, context: {user: ''}}]}";
         assert_eq!(chosen(&[first, ONE], &ConnectOptions::default()).unwrap().context.as_deref(), Some("dev"));
         let empty = ONE.replace("user: ann", "user: ''").replace("certificate-authority: ca.crt", "proxy-url: ''");
@@ -261,7 +261,7 @@ users:
     }
 
     #[test]
-    fn broken_entries_harm_only_those_who_use_them() {
+    fn invalid_entries_fail_only_when_used() {
         let broken = "
 - {name: eve, user: {token: [s3cret], exec: {interactiveMode: Sometimes}}}
 - {name: bob, user: s3cret}
@@ -285,7 +285,7 @@ users:
     }
 
     #[test]
-    fn only_what_is_needed_has_to_be_there() {
+    fn unneeded_entries_may_be_missing() {
         let dangling = ONE.replace("user: ann", "user: gone");
         assert!(matches!(
             chosen(&[&dangling], &ConnectOptions::default()),
@@ -312,7 +312,7 @@ users:
     }
 
     #[test]
-    fn each_broken_file_has_one_sentence() {
+    fn invalid_files_give_one_line_errors() {
         assert_eq!(sentence(None), "kubeconfig FILE does not exist");
         assert_eq!(sentence(Some("")), "no context is chosen in FILE; name one with --context (known contexts: none)");
         let invalid = sentence(Some("clusters: [oops"));
@@ -325,7 +325,7 @@ users:
     }
 
     #[test]
-    fn a_directory_is_said_to_be_one() {
+    fn a_directory_is_reported_as_such() {
         let dir = tempfile::tempdir().unwrap();
         let options = with(|o| o.kubeconfig = Some(dir.path().to_owned()));
         let error = load(&options, &Environment::default()).unwrap_err().to_string();

@@ -11,7 +11,7 @@ fn answering(status: u16) -> kube::Client {
 
 /// A run does not poll its watch while it waits for a record write.
 #[tokio::test(start_paused = true)]
-async fn a_call_that_nobody_waits_for_now_holds_up_no_renewal() {
+async fn an_unpolled_request_does_not_block_the_refresh() {
     let rebuild: Rebuild = Box::new(|| tokio::time::sleep(Duration::from_secs(2)).map(|()| Ok(answering(200))).boxed());
     let link = Link::new((String::new(), None), answering(401), None, Invocation::default(), Some(rebuild));
     let call = || Box::pin(link.call(Mode::Write, Request::new(Body::empty())));

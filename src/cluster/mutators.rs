@@ -55,7 +55,7 @@ mod tests {
     #[case::by_wildcards("*/*", "*", "MutatingAdmissionPolicy one or MutatingWebhookConfiguration two")]
     #[case::only_new_pods("pods/resize", "CREATE", "the cluster's admission")]
     #[case::only_the_pod_itself("pods", "UPDATE", "the cluster's admission")]
-    fn rules_tell_who_it_may_be(#[case] resource: &str, #[case] operation: &str, #[case] want: &str) {
+    fn names_mutators_whose_rules_match_a_resize(#[case] resource: &str, #[case] operation: &str, #[case] want: &str) {
         let rules = json!([{"apiGroups": [""], "operations": [operation], "resources": [resource]}]);
         let policy = json!({"metadata": {"name": "one"}, "spec": {"matchConstraints": {"resourceRules": rules}}});
         let webhook = json!({"metadata": {"name": "two"}, "webhooks": [{"rules": rules}]});

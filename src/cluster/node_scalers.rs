@@ -55,18 +55,18 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case::nobody(json!({"metadata": {"labels": {"zone": "a"}}}), None)]
+    #[case::no_autoscaler(json!({"metadata": {"labels": {"zone": "a"}}}), None)]
     #[case::karpenter(json!({"metadata": {"labels": {"karpenter.sh/nodepool": "default"}}}), Some(NodeScaler::Karpenter))]
     #[case::the_autoscaler(
         json!({"spec": {"taints": [{"key": "DeletionCandidateOfClusterAutoscaler", "effect": "PreferNoSchedule"}]}}),
         Some(NodeScaler::ClusterAutoscaler)
     )]
-    fn who_a_node_says_it_is_from(#[case] node: Value, #[case] want: Option<NodeScaler>) {
+    fn detects_the_autoscaler_of_a_node(#[case] node: Value, #[case] want: Option<NodeScaler>) {
         assert_eq!(of_node(&node), want);
     }
 
     #[test]
-    fn the_time_of_its_status() {
+    fn parses_the_status_timestamp() {
         let want = "2026-09-15T04:05:52.354884346Z".parse::<Timestamp>().ok();
         assert_eq!(time("2026-09-15 04:05:52.354884346 +0000 UTC"), want);
         assert_eq!(time("2026-09-15 06:05:52.354884346 +0200 CEST"), want);

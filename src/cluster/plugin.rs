@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_takes_the_plugins_place() {
+    async fn a_token_replaces_the_plugin() {
         let status = json!({"token": "t", "expirationTimestamp": "2030-01-02T03:04:05Z"});
         let mut user = user(&printing(&status));
         let end = log_in(&mut user, &Environment::default(), None).await.unwrap();
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_plugin_learns_what_client_go_tells_it() {
+    async fn the_plugin_gets_the_same_environment_as_with_client_go() {
         let script = r#"
             case "$KUBERNETES_EXEC_INFO" in
                 *'"apiVersion":"client.authentication.k8s.io/v1"'*'"interactive":false'*) ;;
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn failures_are_sentences() {
+    async fn failures_name_the_plugin_and_the_cause() {
         let mut failing = user("exit 3");
         let reason = log_in(&mut failing, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" failed (exit status: 3)");
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_terminal_is_the_plugins_while_it_runs() {
+    async fn the_terminal_is_reserved_while_the_plugin_runs() {
         let heard = Arc::new(Mutex::new(Vec::new()));
         let hear = Arc::clone(&heard);
         let hook: Hook<bool> = Arc::new(move |talks: &bool| hear.lock().unwrap().push(*talks));

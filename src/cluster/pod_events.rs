@@ -115,7 +115,7 @@ mod tests {
 
     #[rstest]
     #[tokio::test]
-    async fn events_are_read_in_whatever_pieces_they_come(#[values(1, 700, 100_000)] piece: usize) {
+    async fn events_are_decoded_at_any_chunk_size(#[values(1, 700, 100_000)] piece: usize) {
         let all = ["+one", "+one", "-one", "version", "410"];
         for (bytes, is_protobuf) in [(FRAMES, true), (LINES, false)] {
             assert_eq!(told(bytes, piece, is_protobuf).await, all);

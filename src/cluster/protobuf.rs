@@ -329,7 +329,7 @@ mod tests {
     const AS_JSON: &[u8] = include_bytes!("../../tests/fixtures/wire/pods.json");
 
     #[test]
-    fn it_says_what_the_json_says() {
+    fn protobuf_and_json_decode_to_the_same_pods() {
         let (page, json): (Page, Page) = (read(PODS, PAGE).unwrap(), serde_json::from_slice(AS_JSON).unwrap());
         let views = |page: &Page| {
             let pods = page.items.as_ref().unwrap();
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_counts_the_same_pods() {
+    fn protobuf_and_json_give_the_same_node_usage() {
         let (page, json): (Page, Page) = (read(PODS, PAGE).unwrap(), serde_json::from_slice(AS_JSON).unwrap());
         let tenants = |page: Page| page.items.unwrap().iter().map(|pod| tenant(pod, &[]).unwrap()).collect::<Vec<_>>();
         let tenants = (tenants(page), tenants(json));
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_read() {
+    fn an_error_status_is_decoded() {
         let body = b"k8s\0\x0a\x0c\x0a\x02v1\x12\x06Status\x12\x49\x0a\x06\x0a\0\x12\0\x1a\0\x12\x07Failure\x1a\x15pods \"none\" \
             not found\"\x08NotFound*\x12\x0a\x04none\x12\0\x1a\x04pods(\x002\x000\x94\x03\x1a\0\"\0";
         let status = read::<Status>(body, FAILURE).unwrap();
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_is_no_answer() {
+    fn a_truncated_body_is_rejected() {
         // Two empty fields follow the object.
         for end in 0..PODS.len() - 4 {
             assert!(!is_whole(&PODS[..end]) && read::<Page>(&PODS[..end], PAGE).is_err(), "{end} bytes");

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_does_for_a_moment_and_a_failure_for_nobody() {
+    async fn values_are_cached_until_the_ttl_and_errors_never() {
         let recent = Recent::default();
         assert_eq!(ask(&recent, Err(())).await, Err(()));
         assert_eq!(ask(&recent, Ok(1)).await, Ok(1));
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_waits_long_for_the_answer_to_somebody_else() {
+    async fn a_hung_load_blocks_other_callers_only_briefly() {
         let (recent, begun) = (Recent::default(), Instant::now());
         let silent = recent.ask("how full", A_MOMENT, |answer| Some(*answer), pending::<Result<u32, ()>>());
         let others = async { tokio::join!(ask(&recent, Ok(1)), ask(&recent, Ok(2))) };

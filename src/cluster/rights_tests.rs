@@ -12,7 +12,7 @@ fn right(text: &str) -> Right {
 }
 
 #[test]
-fn rights_are_listed_once_per_purpose() {
+fn permissions_are_listed_once_per_feature() {
     for purpose in ALL {
         let rights = rights_for(purpose);
         let distinct: BTreeSet<String> = rights.iter().map(|right| format!("{right} {}", right.namespaced)).collect();
@@ -96,7 +96,7 @@ fn a_service_account_is_a_subject_of_its_own_kind() {
 }
 
 #[test]
-fn the_document_is_the_list() {
+fn rbac_yaml_is_up_to_date() {
     let document = include_str!("../../docs/rbac.yaml");
     assert_eq!(document, reference_yaml(), "write docs/rbac.yaml anew with `kubectl-kapr reference`");
 }

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_hears_of_the_pods_that_its_selector_picks() {
+    async fn subscribers_get_only_matching_pods() {
         let (web, db) = (pod("a", "app=web,hash=1"), pod("b", "app=db"));
         let shared = shared([PodChange::Connected, PodChange::Listed(vec![web, db])]);
         assert_eq!(shared.pods("app=web").await.map(|pods| pods.len()), Some(1));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_found_by_the_labels_that_it_has_now() {
+    fn the_index_follows_label_changes() {
         let mut seen = Seen::default();
         for (change, web, sets_of_labels) in [
             (PodChange::Listed(vec![pod("a", "app=web,hash=2"), pod("b", "app=web"), pod("c", "app=web")]), "a b c", 2),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn while_nothing_is_seen_everybody_asks_for_himself() {
+    async fn lookups_miss_until_the_cache_is_synced() {
         let shared = shared([PodChange::Blind("silent".to_owned())]);
         assert!(shared.pods("app=web").await.is_none() && shared.watch("app=web", &[]).is_none());
         note(&shared, [PodChange::Connected]);

@@ -290,7 +290,7 @@ users:
     }
 
     #[test]
-    fn the_context_decides_and_nothing_is_retried_behind_our_back() {
+    fn the_context_is_applied_and_kube_retries_are_off() {
         let target = resolve_with(|_| ()).unwrap();
         assert_eq!(target.server_url, "https://one:6443");
         assert_eq!(target.context.as_deref(), Some("dev"));
@@ -302,7 +302,7 @@ users:
     }
 
     #[test]
-    fn a_server_goes_by_the_certificate_whatever_token_comes_with_it() {
+    fn a_token_flag_keeps_the_client_certificate() {
         let target = resolve_with(|options| options.token = Some("t".to_owned())).unwrap();
         let user = target.config.auth_info;
         assert!(user.token.is_some() && user.exec.is_none() && user.client_certificate_data.is_some());
@@ -310,7 +310,7 @@ users:
     }
 
     #[test]
-    fn a_server_without_tls_learns_no_secret() {
+    fn no_credentials_are_sent_without_tls() {
         let target = resolve_with(|options| {
             options.server = Some("one:8080".to_owned());
             options.token = Some("t".to_owned());

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_too_many_reads_they_go_two_at_a_time_for_a_while() {
+    async fn reads_are_throttled_for_a_while_after_a_429() {
         let turns = Turns::new();
         assert_eq!([seconds(&turns, 503).await, seconds(&turns, 429).await, seconds(&turns, 200).await], [1, 1, 5]);
         tokio::time::advance(CAREFUL_FOR).await;

@@ -115,7 +115,7 @@ mod tests {
     #[case("1", "34", true, true, false)]
     #[case("1", "36", true, true, true)]
     #[case("2", "0", true, true, true)]
-    fn abilities(
+    fn features_by_version(
         #[case] major: &str,
         #[case] minor: &str,
         #[case] resize: bool,
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_no_version() {
+    fn an_invalid_version_is_rejected() {
         assert_eq!(ServerVersion::parse("", "x", "v"), None);
     }
 }

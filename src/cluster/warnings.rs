@@ -50,7 +50,7 @@ mod tests {
     #[case(r#"110 proxy "stale""#, &[])]
     #[case("nonsense", &[])]
     #[case(r#"299 - "unfinished"#, &["unfinished"])]
-    fn forms(#[case] header: &str, #[case] expected: &[&str]) {
+    fn parses_warning_headers(#[case] header: &str, #[case] expected: &[&str]) {
         assert_eq!(texts(header), expected);
     }
 }

@@ -104,10 +104,10 @@ mod tests {
     #[case::a_silent_server(vec![], None)]
     #[case::changes(vec![listed(), Change::Seen(("b".into(), 3)), Change::Deleted("a".into())], Some(vec![3]))]
     #[case::broken(vec![listed(), blind(false)], None)]
-    #[case::listed_anew(vec![listed(), blind(false), Change::Listed(Vec::new())], Some(Vec::new()))]
+    #[case::relisted(vec![listed(), blind(false), Change::Listed(Vec::new())], Some(Vec::new()))]
     #[case::forbidden(vec![listed(), blind(true), listed()], None)]
     #[tokio::test(start_paused = true)]
-    async fn only_what_is_sure_is_told(#[case] changes: Vec<Told>, #[case] want: Option<Vec<u8>>) {
+    async fn only_a_synced_cache_returns_objects(#[case] changes: Vec<Told>, #[case] want: Option<Vec<u8>>) {
         let watched = Watched::new(stream::iter(changes).chain(stream::pending()).boxed());
         assert_eq!(watched.all(|_| true).await, want);
     }

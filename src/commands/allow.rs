@@ -145,7 +145,7 @@ mod tests {
         "abcd is the beginning of several denied revisions of deployment/web: abcd100000, abcd200000 (exit 7)")]
     #[case(&["abcd1"], "ffff", "revision ffff is not denied on deployment/web; denied are abcd100000 (exit 7)")]
     #[case(&[], "ffff", "no revision is denied on deployment/web (exit 7)")]
-    fn the_revision_that_is_meant(#[case] denied: &[&str], #[case] prefix: &str, #[case] want: &str) {
+    fn resolves_a_revision_prefix(#[case] denied: &[&str], #[case] prefix: &str, #[case] want: &str) {
         let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
         let got = chosen(&record(denied), prefix, &web);
         let got = got.map_or_else(|e| format!("{} (exit {})", e.error, e.exit.code()), |revision| revision.to_string());

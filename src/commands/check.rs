@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn skew_is_told_from_this_machine() {
+    fn skew_is_reported_relative_to_the_server() {
         assert_eq!(skew_check(SignedDuration::from_secs(-2)).status, Status::Pass);
         let behind = skew_check(SignedDuration::from_secs(90));
         assert_eq!(behind.status, Status::Warn);

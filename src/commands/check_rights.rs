@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_required_right_fails_and_an_optional_one_warns() {
+    fn a_missing_required_permission_fails_and_an_optional_one_warns() {
         let lacking = some(Purpose::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
         let checks = purpose_checks(Purpose::Rollout, &lacking, "shop");
         let seen: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn evicting_and_persisting_are_offers() {
+    fn optional_features_only_warn() {
         for (purpose, right) in [(Purpose::Evict, "create pods/eviction"), (Purpose::Persist, "patch deployments.apps")]
         {
             let checks = purpose_checks(purpose, &some(purpose, &[right]), "shop");
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_for_a_graceful_eviction_is_named_and_can_be_granted() {
+    fn missing_graceful_eviction_permissions_suggest_a_grant() {
         let lacking =
             some(Purpose::Evict, &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"]);
         let checks = purpose_checks(Purpose::Evict, &lacking, "shop");

@@ -79,7 +79,7 @@ mod tests {
     use crate::core::lock::LEASE_DURATION;
 
     #[test]
-    fn a_question_names_who_is_asked_to_stop_and_who_may_have_died() {
+    fn the_prompt_describes_live_and_stale_holders() {
         let at = |time: &str| format!("2026-12-01T{time}Z").parse::<Timestamp>().unwrap();
         let lease = |holder: Option<&str>| LeaseView {
             holder: holder.map(str::to_owned),

@@ -68,7 +68,7 @@ mod tests {
     #[case("undo", "tip: `kubectl kapr rollback` takes the last run back", "sandbox")]
     #[case("pause", "tip: Ctrl-C stops a run where it is, and `kubectl kapr resume` goes on with it", "status")]
     #[case("rolout", "'rollout'", "rollback")]
-    fn a_verb_of_another_tool_leads_to_ours(#[case] word: &str, #[case] want: &str, #[case] not: &str) {
+    fn foreign_verbs_suggest_the_kapr_equivalent(#[case] word: &str, #[case] want: &str, #[case] not: &str) {
         let error = super::super::command().try_get_matches_from(["kubectl-kapr", word]).unwrap_err();
         let shown = with_tip(error).to_string();
         assert!(shown.contains(want) && !shown.contains(not), "{shown}");
@@ -82,7 +82,7 @@ mod tests {
     #[case::a_namespace_of_that_name("kapr -n rollout status deploy/web", Some("status"))]
     #[case("kapr rollout deploy/web --set requests.cpu=1", Some("rollout"))]
     #[case("kapr rollout status deploy/web --nonsense", None)]
-    fn what_kubectl_rollout_shows_is_shown(#[case] line: &str, #[case] want: Option<&str>) {
+    fn rollout_status_and_history_are_aliases(#[case] line: &str, #[case] want: Option<&str>) {
         let read = crate::commands::parse(line.split(' ')).ok().map(|cli| match cli.command {
             Command::Status(args) => ("status", args.workload.workload),
             Command::History(args) => ("history", args.workload.workload),
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn none_of_them_is_a_verb_of_ours() {
+    fn foreign_verbs_are_not_subcommands() {
         let command = super::super::command();
         assert!(VERBS.iter().all(|(verb, _)| command.find_subcommand(verb).is_none()));
     }

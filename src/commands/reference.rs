@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_a_command_that_is_no_more_is_stale_and_goes() {
+    fn obsolete_man_pages_are_stale_and_removed() {
         let dir = tempfile::tempdir().unwrap();
         let args = ReferenceArgs { dir: dir.path().to_owned() };
         run(&args, Cli::command()).unwrap();

@@ -108,7 +108,7 @@ mod tests {
     #[case::bash("web\u{b}api\u{b}--set", "web\u{b}api\u{b}")]
     #[case::a_flag_is_typed("--set\n--steps\n", "--set\n--steps\n")]
     #[case::nothing("", "")]
-    fn flags_come_where_nothing_else_is(#[case] all: &str, #[case] want: &str) {
+    fn flags_are_offered_only_without_other_candidates(#[case] all: &str, #[case] want: &str) {
         assert_eq!(names_first(all), want);
     }
 
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn kubectl_is_told_commands_and_no_flags() {
+    fn kubectl_gets_subcommands_without_flags() {
         let mut out = Vec::new();
         let words = ["kubectl-kapr", "ro"].map(OsString::from).to_vec();
         Kubectl.write_complete(&mut crate::commands::command(), words, None, &mut out).unwrap();

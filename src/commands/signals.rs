@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signal_within_a_moment_is_the_same_wish() {
+    fn rapid_signals_count_as_one() {
         let first = Instant::now();
         assert!(is_new(None, first));
         assert!(!is_new(Some(first), first + Duration::from_millis(20)));

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_view_makes_room_for_a_question_and_comes_back_below_it() {
+    fn the_view_is_suspended_for_a_prompt_and_redrawn_below_it() {
         let mut screen = Screen(Arc::new(Mutex::new(vt100::Parser::new(10, 80, 0))));
         let terminal = Terminal::over(Box::new(screen.clone()));
         let mut live = Live::new(Sink::new(Box::new(terminal.clone())), Box::new(|| Some((80, 10))), false);

@@ -113,7 +113,7 @@ mod tests {
     #[case("sts web", "shop statefulset/web")]
     #[case("DaemonSet/agent", "shop daemonset/agent")]
     #[case("jobs.batch/import", "shop job/import")]
-    fn taken(#[case] text: &str, #[case] want: &str) {
+    fn accepts_kubectl_forms(#[case] text: &str, #[case] want: &str) {
         assert_eq!(read(text).unwrap(), want);
     }
 
@@ -128,7 +128,7 @@ mod tests {
     #[case("deploy/a\u{1b}[2J")]
     #[case("deploy/a%2fb")]
     #[case("deploy/a?dryRun=All")]
-    fn refused(#[case] text: &str) {
+    fn rejects_invalid_forms(#[case] text: &str) {
         assert!(read(text).is_err(), "{text:?} was accepted");
     }
 }

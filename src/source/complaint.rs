@@ -182,7 +182,7 @@ mod tests {
         }
 
         #[test]
-        fn any_place_is_answered(text in "(.|\n){0,80}", line in 0usize..9, column in 0usize..200, width in 0usize..300) {
+        fn arbitrary_spans_do_not_panic(text in "(.|\n){0,80}", line in 0usize..9, column in 0usize..200, width in 0usize..300) {
             let _ = complain(&text, line, column, width);
         }
     }

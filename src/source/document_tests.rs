@@ -282,7 +282,7 @@ fn wrong_policies_are_shown_in_their_line() {
 }
 
 #[test]
-fn other_objects_are_told_what_is_expected() {
+fn other_kinds_are_rejected_with_the_expected_kind() {
     assert_snapshot!(show("apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n"), @r#"
     web.yaml:2:7: document 1 is a "Deployment" of "apps/v1"; expected kind Recommendation of kapr.dev/v1alpha1
       |
@@ -322,7 +322,7 @@ fn other_objects_are_told_what_is_expected() {
 }
 
 #[test]
-fn wrong_workloads_are_told_what_is_expected() {
+fn invalid_workloads_are_rejected_with_a_hint() {
     assert_snapshot!(with("kind: Deployment", "kind: deployment"), @r#"
     web.yaml:5:41: spec.workload.kind "deployment" cannot be resized; did you mean "Deployment"?
       |
@@ -402,13 +402,13 @@ fn ten_thousand_containers_are_refused() {
 
 proptest! {
     #[test]
-    fn any_text_is_answered(text in "(.|\n){0,200}") {
+    fn arbitrary_text_does_not_panic(text in "(.|\n){0,200}") {
         let _ = show(&text);
     }
 
     /// Mutating a valid file exercises the validation behind the YAML parser.
     #[test]
-    fn any_damage_is_answered_without_control_characters(
+    fn errors_never_contain_control_characters(
         start in 0usize..400, length in 0usize..60, put in "(.|[\\x00-\\x1f]|: |- |\\{|\\[|&a |\\*a){0,12}",
     ) {
         let start = start.min(GOOD.len());

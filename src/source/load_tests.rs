@@ -51,7 +51,7 @@ async fn in_folder(argument: &str) -> String {
 }
 
 #[tokio::test]
-async fn files_come_sorted_and_folders_only_when_asked() {
+async fn files_are_sorted_and_recursion_is_opt_in() {
     let (_kept, name) = folder();
     assert_eq!(show(load_with(&[&name], false, b"").await), "a b c");
     assert_eq!(show(load_with(&[&name], true, b"").await), "a b c z");
@@ -68,7 +68,7 @@ async fn the_namespace_is_the_default() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_one_sentence() {
+async fn unreadable_sources_give_one_line_errors() {
     assert_snapshot!(in_folder("missing.yaml").await, @"DIR/missing.yaml does not exist");
     assert_snapshot!(in_folder("b.yaml/x").await, @"cannot read DIR/b.yaml/x");
     let (_kept, name) = folder();
@@ -82,7 +82,7 @@ async fn what_cannot_be_read_is_one_sentence() {
 }
 
 #[tokio::test]
-async fn what_is_too_large_is_not_read() {
+async fn oversized_input_is_rejected() {
     let (_kept, name) = folder();
     let large = fs::File::create(format!("{name}/large.yaml")).unwrap();
     large.set_len(257 << 20).unwrap();
@@ -94,7 +94,7 @@ async fn what_is_too_large_is_not_read() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn a_pipe_that_never_ends_is_left() {
+async fn an_endless_stream_stops_at_the_size_limit() {
     assert_snapshot!(show(load_with(&["/dev/zero"], false, b"").await), @"/dev/zero is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
 }
 
@@ -125,13 +125,13 @@ async fn from_server(response: ResponseTemplate) -> String {
 }
 
 #[tokio::test]
-async fn an_address_is_read() {
+async fn a_url_is_downloaded() {
     assert_eq!(from_server(ResponseTemplate::new(200).set_body_string(file("web"))).await, "web");
     assert_eq!(from_server(ResponseTemplate::new(302).insert_header("location", "/moved")).await, "moved");
 }
 
 #[tokio::test]
-async fn an_address_that_gives_none_is_one_sentence() {
+async fn bad_responses_give_clear_errors() {
     let ok = || ResponseTemplate::new(200);
     assert_snapshot!(from_server(ResponseTemplate::new(404)).await, @"SERVER/file?... answered 404 Not Found: check the address, and whether it needs a login");
     assert_snapshot!(from_server(ok().set_body_raw("hello", "text/html; charset=utf-8")).await, @"SERVER/file?... answered with a web page, not a recommendation: use the address of the file itself");
@@ -160,6 +160,6 @@ async fn an_address_that_gives_none_is_one_sentence() {
 #[case("https://", "https:// is not an address that can be read: empty host")]
 #[case("http://user:secret@127.0.0.1:1/x", "cannot get http://127.0.0.1:1/x (no connection)")]
 #[tokio::test]
-async fn addresses_that_are_not_read(#[case] argument: &str, #[case] want: &str) {
+async fn unsupported_urls_are_rejected(#[case] argument: &str, #[case] want: &str) {
     assert_eq!(show(load_with(&[argument], false, b"").await), want);
 }

@@ -144,14 +144,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_answered_without_control_characters(text in "(.|[\\x00-\\x1f]){0,60}") {
+        fn errors_never_contain_control_characters(text in "(.|[\\x00-\\x1f]){0,60}") {
             if let Err(error) = parse(&text) {
                 prop_assert!(!error.to_string().chars().any(char::is_control));
             }
         }
 
         #[test]
-        fn what_is_shown_reads_back(block in crate::core::testing::any_block()) {
+        fn displayed_values_round_trip(block in crate::core::testing::any_block()) {
             // Less than a page of memory is rejected as a unit mistake.
             let is_odd = |(key, value): (Key, u64)| !key.is_cpu() && (1..4096).contains(&value);
             prop_assume!(!block.is_empty() && !block.present().any(is_odd));

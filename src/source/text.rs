@@ -251,7 +251,7 @@ mod tests {
     #[case(utf16("\u{feff}a: ü\n", u16::to_be_bytes))]
     #[case(utf16("a: ü\n", u16::to_le_bytes))]
     #[case(utf16("a: ü\n", u16::to_be_bytes))]
-    fn bytes_are_text(#[case] bytes: Vec<u8>) {
+    fn decodes_utf8_and_utf16(#[case] bytes: Vec<u8>) {
         assert_eq!(decode(bytes), Ok("a: ü\n".to_owned()));
     }
 
@@ -259,7 +259,7 @@ mod tests {
     #[case(b"a: 1\nb: \xfc\n", 2)]
     #[case(b"a: 1\n\nb: \0\n", 3)]
     #[case(b"\xff\xfea\0\n\0\x00\xd8", 2)]
-    fn other_bytes_are_not(#[case] bytes: &[u8], #[case] line: usize) {
+    fn invalid_bytes_report_their_line(#[case] bytes: &[u8], #[case] line: usize) {
         assert_eq!(decode(bytes.to_vec()), Err(line));
     }
 
@@ -270,20 +270,20 @@ mod tests {
     #[case("{\"a\": 1} {\"b\":\n2}\n{}", &[(1, (0, 0), "{\"a\": 1}"), (2, (0, 9), "{\"b\":\n2}"), (3, (2, 0), "{}")])]
     #[case("{a: 1}\n---\n{}", &[(1, (0, 0), "{a: 1}\n"), (2, (1, 0), "---\n{}")])]
     #[case("", &[])]
-    fn a_text_has_documents(#[case] text: &str, #[case] want: &[(usize, (usize, usize), &str)]) {
+    fn splits_documents(#[case] text: &str, #[case] want: &[(usize, (usize, usize), &str)]) {
         let found = documents(text).into_iter().map(|one| (one.number, one.before, one.text)).collect::<Vec<_>>();
         assert_eq!(found, want);
     }
 
     proptest! {
         #[test]
-        fn any_text_has_documents(text in "(\\.|-|---|\\.\\.\\.|\n|\r| |a: 1|\\{|\\}|%|#|ü){0,30}") {
+        fn documents_never_exceed_the_text(text in "(\\.|-|---|\\.\\.\\.|\n|\r| |a: 1|\\{|\\}|%|#|ü){0,30}") {
             let all = documents(&text).iter().map(|one| one.text.len()).sum::<usize>();
             prop_assert!(all <= text.len());
         }
 
         #[test]
-        fn any_bytes_are_answered(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
             let _ = decode(bytes);
         }
     }

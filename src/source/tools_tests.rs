@@ -126,7 +126,7 @@ fn stands(namespace: &str, is_given: bool, context: &str) -> Here {
 }
 
 #[test]
-fn a_report_of_another_cluster_is_not_taken() {
+fn entries_of_other_clusters_are_ignored() {
     let both = report(&[entry("eu", "shop", "web", "\"?\""), entry("us", "shop", "web", "3.0")]);
     assert_snapshot!(show_in(&stands("shop", false, "kind"), &both, true), @r#"in: this report is about several clusters ("eu", "us"): choose one with --context (a rollout takes several: --contexts eu,us), or make a report of one with krr simple -c eu"#);
     assert_snapshot!(show_in(&stands("shop", false, "us"), &both, true), @r#"
@@ -137,7 +137,7 @@ fn a_report_of_another_cluster_is_not_taken() {
 }
 
 #[test]
-fn a_namespace_that_is_given_decides() {
+fn an_explicit_namespace_filters_entries() {
     let both = report(&[entry("eu", "shop", "web", "0.8"), entry("eu", "staging", "web", "0.02")]);
     assert_snapshot!(show_in(&stands("shop", true, "eu"), &both, true), @r"
     in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
@@ -183,7 +183,7 @@ fn the_last_column_of_a_table_from_windows_is_read() {
 
 /// KRR's csv omits the kind for the second of two workloads with the same name.
 #[test]
-fn a_line_that_names_no_workload_is_taken_where_somebody_checks_it() {
+fn a_continuation_row_requires_container_validation() {
     let text = format!("{COLUMNS}\nshop,redis,Deployment,app,0.02,unset\n,,,server,0.8,unset\n");
     assert_snapshot!(show_in(&stands("shop", false, "eu"), &text, true), @"in:2 shop/deployment/redis app=requests.cpu=20m server=requests.cpu=800m [limits follow: ]");
     assert_snapshot!(show_in(&stands("shop", false, "eu"), &text, false), @r#"
@@ -195,7 +195,7 @@ fn a_line_that_names_no_workload_is_taken_where_somebody_checks_it() {
 }
 
 #[test]
-fn an_autoscaler_without_advice_stops_no_other() {
+fn an_unusable_vpa_does_not_block_others() {
     let list = |items: &str| format!("apiVersion: v1\nkind: List\nitems:\n{items}");
     let young = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps/v1, kind: Deployment, name: new}}\n";
     let kruise = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, name: db}}\n";
@@ -220,7 +220,7 @@ fn a_large_report_is_read() {
 
 proptest! {
     #[test]
-    fn any_report_is_answered(text in "Namespace,Name,(Type,)?Container,(CPU Requests|Name|,|\"|\n|a|1|->|\r){0,40}|\\{\"scans\": (\\[|\\]|\\{|\\}|\"object\"|:|1|,){0,30}") {
+    fn arbitrary_reports_do_not_panic(text in "Namespace,Name,(Type,)?Container,(CPU Requests|Name|,|\"|\n|a|1|->|\r){0,40}|\\{\"scans\": (\\[|\\]|\\{|\\}|\"object\"|:|1|,){0,30}") {
         let _ = show(&text);
     }
 }

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_reads_back_and_foreign_keys_are_left_alone() {
+    fn entries_round_trip_and_unknown_keys_are_ignored() {
         let data = BTreeMap::from([(key(1), pack(&append(SCHEMA))), ("note".to_owned(), b"mine".to_vec())]);
         let (record, keys) = decode(&data).unwrap();
         assert_eq!(keys, [key(1)]);
@@ -134,13 +134,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_answered(bytes in proptest::collection::vec(any::<u8>(), 0..200), text in ".{0,200}") {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), text in ".{0,200}") {
             let _ = decode(&BTreeMap::from([(key(1), bytes)]));
             let _ = decode(&BTreeMap::from([(key(1), pack(&text)), (FOLDED.to_owned(), pack(&text))]));
         }
 
         #[test]
-        fn any_damage_to_packed_bytes_is_answered(at in any::<prop::sample::Index>(), put in any::<u8>(), cut in any::<prop::sample::Index>()) {
+        fn corrupt_gzip_does_not_panic(at in any::<prop::sample::Index>(), put in any::<u8>(), cut in any::<prop::sample::Index>()) {
             let mut bytes = pack(&append(SCHEMA));
             let (at, cut) = (at.index(bytes.len()), cut.index(bytes.len() + 1));
             bytes[at] = put;
@@ -149,7 +149,7 @@ mod tests {
         }
 
         #[test]
-        fn any_damage_to_the_text_is_answered(at in any::<prop::sample::Index>(), length in 0usize..20, put in "[\\[\\]{}\",:0-9a-z-]{0,12}") {
+        fn corrupt_json_fails_or_round_trips(at in any::<prop::sample::Index>(), length in 0usize..20, put in "[\\[\\]{}\",:0-9a-z-]{0,12}") {
             let mut text = serde_json::to_string(&append(SCHEMA)).unwrap();
             let start = at.index(text.len());
             let end = (start + length).min(text.len());

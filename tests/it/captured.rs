@@ -37,7 +37,7 @@ fn read(version: &str, name: &str, want: &ContainerResources) -> String {
 }
 
 #[rstest]
-fn up(#[values("1.37", "1.34")] version: &str) {
+fn a_plain_increase(#[values("1.37", "1.34")] version: &str) {
     // The third status has the new generation and allocatedResources, but the old resources.
     assert_eq!(read(version, "plain", &want("70m", "128Mi")), "Foreign Pending InProgress Applied");
 }

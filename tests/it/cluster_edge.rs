@@ -25,7 +25,7 @@ async fn connect(kubeconfig: &std::path::Path, change: impl FnOnce(&mut ConnectO
 
 #[tokio::test]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-async fn the_server_knows_us_and_whom_we_impersonate() {
+async fn the_server_authenticates_and_impersonates() {
     let kubeconfig = kubeconfig();
     let connection = connect(&kubeconfig, |_| ()).await;
     let version = server_version(&connection.read).await.unwrap();
@@ -88,7 +88,7 @@ async fn bind(admin: &Connection, namespace: &str, role: &str, user: &str) {
 
 #[tokio::test]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-async fn a_namespace_admin_lacks_the_resize_until_the_document_is_applied() {
+async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
     let kubeconfig = kubeconfig();
     let admin = connect(&kubeconfig, |_| ()).await;
     let name = format!("kapr-edge-{}", std::process::id());

@@ -48,7 +48,7 @@ fn busy() -> ResponseTemplate {
 }
 
 #[tokio::test]
-async fn calls_say_who_they_are() {
+async fn requests_carry_identity_and_audit_headers() {
     let server = answering(ResponseTemplate::new(200).set_body_json(pod())).await;
     let invocation =
         Invocation { command: "kubectl kapr rollout".to_owned(), session: "first".to_owned(), hooks: Hooks::default() };
@@ -87,7 +87,7 @@ async fn calls_say_who_they_are() {
 }
 
 #[tokio::test]
-async fn a_write_is_sent_once_and_its_refusal_is_the_answer() {
+async fn a_write_is_not_retried() {
     let server = answering(busy().insert_header("Retry-After", "86400")).await;
     let connection = open(options(&server.uri()), Invocation::default()).await;
     let maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
@@ -108,7 +108,7 @@ async fn a_read_is_retried_while_the_server_is_busy() {
 
 /// A restarted API server rejects non-admins until it has synced its roles.
 #[tokio::test]
-async fn a_server_that_has_just_come_back_takes_no_right_away() {
+async fn a_403_right_after_a_restart_is_transient() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let connection = open(options(&format!("http://{}", socket.local_addr().unwrap())), Invocation::default()).await;
@@ -127,7 +127,7 @@ async fn a_server_that_has_just_come_back_takes_no_right_away() {
 }
 
 #[tokio::test]
-async fn a_retry_that_would_miss_the_deadline_gives_the_servers_answer() {
+async fn a_retry_past_the_deadline_returns_the_last_response() {
     let server = answering(busy().insert_header("Retry-After", "86400")).await;
     let mut options = options(&server.uri());
     options.request_timeout = Some(Duration::from_secs(2));
@@ -138,7 +138,7 @@ async fn a_retry_that_would_miss_the_deadline_gives_the_servers_answer() {
 }
 
 #[tokio::test]
-async fn a_silent_server_ends_in_a_sentence() {
+async fn an_unresponsive_server_times_out() {
     let server = answering(ResponseTemplate::new(200).set_delay(Duration::from_mins(1))).await;
     let mut options = options(&server.uri());
     options.request_timeout = Some(Duration::from_millis(100));
@@ -173,7 +173,7 @@ async fn a_body_that_stalls_meets_the_deadline_too() {
 }
 
 #[tokio::test]
-async fn a_broken_answer_is_told_from_an_unreachable_server() {
+async fn a_broken_connection_differs_from_an_unreachable_server() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let connection = open(options(&format!("http://{address}")), Invocation::default()).await;
@@ -209,7 +209,7 @@ async fn a_watch_outlives_the_deadline() {
 }
 
 #[tokio::test]
-async fn warnings_are_handed_over_once() {
+async fn each_warning_is_reported_once() {
     let template = ResponseTemplate::new(200)
         .set_body_json(pod())
         .append_header("Warning", r#"299 - "unknown field \"x\"""#)
@@ -239,7 +239,7 @@ async fn warnings_are_handed_over_once() {
 }
 
 #[tokio::test]
-async fn a_web_page_is_called_one() {
+async fn an_html_response_is_reported_as_a_web_page() {
     let page = "<html><title>Please log in</title></html>".repeat(1000);
     for status in [200, 502] {
         let server =
@@ -253,7 +253,7 @@ async fn a_web_page_is_called_one() {
 }
 
 #[tokio::test]
-async fn the_servers_clock_is_compared_with_ours() {
+async fn clock_skew_comes_from_the_date_header() {
     let ahead = jiff::Timestamp::now() + jiff::SignedDuration::from_mins(5);
     let date = jiff::fmt::rfc2822::DateTimePrinter::new().timestamp_to_rfc9110_string(&ahead).unwrap();
     let server = answering(ResponseTemplate::new(200).set_body_json(pod()).insert_header("Date", date)).await;
@@ -301,7 +301,7 @@ async fn only_token(token: &str) -> (MockServer, Front) {
 }
 
 #[tokio::test]
-async fn a_401_is_answered_with_new_credentials() {
+async fn a_401_refreshes_the_credentials() {
     let dir = tempfile::tempdir().unwrap();
     let (server, front) = only_token("new").await;
     let file = kubeconfig(dir.path(), &front, &json!({"token": "old"}));
@@ -329,7 +329,7 @@ async fn credentials_that_stay_wrong_are_renewed_once() {
 }
 
 #[tokio::test]
-async fn a_kubeconfig_that_leads_elsewhere_is_not_followed() {
+async fn a_refresh_rejects_a_changed_server() {
     let dir = tempfile::tempdir().unwrap();
     let (_server, front) = only_token("new").await;
     let file = kubeconfig(dir.path(), &front, &json!({"token": "old"}));

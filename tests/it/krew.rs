@@ -47,7 +47,7 @@ fn platforms(manifest: &Value) -> &[Value] {
 }
 
 #[test]
-fn the_head_is_valid() {
+fn the_metadata_is_valid() {
     let manifest = manifest();
     assert_eq!(text(&manifest, "/apiVersion"), "krew.googlecontainertools.github.com/v1alpha2");
     assert_eq!(text(&manifest, "/kind"), "Plugin");
@@ -62,7 +62,7 @@ fn the_head_is_valid() {
 }
 
 #[test]
-fn the_version_is_the_packages() {
+fn the_tag_matches_the_package_version() {
     assert_eq!(TAG, format!("v{}", env!("CARGO_PKG_VERSION")));
 }
 
@@ -101,7 +101,7 @@ fn platforms_do_not_overlap() {
 }
 
 #[test]
-fn the_words_are_fit_for_the_index() {
+fn descriptions_follow_the_krew_index_guidelines() {
     let manifest = manifest();
     let short = text(&manifest, "/spec/shortDescription");
     assert!(short.chars().count() <= 50, "{} characters: {short}", short.chars().count());

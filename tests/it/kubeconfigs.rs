@@ -229,7 +229,7 @@ const CERTIFICATE: &str = "client-certificate: ann.crt, client-key: ann.key";
     "",
     "https Bearer t as eve in g k=v"
 )]
-#[case::groups_of_nobody(TLS, "token: t, as-groups: [g]", "", "refused: names no user (--as)")]
+#[case::groups_without_a_user(TLS, "token: t, as-groups: [g]", "", "refused: names no user (--as)")]
 // Without TLS.
 #[case::http_token(PLAIN, "token: t", "", "http")]
 #[case::http_password(PLAIN, "username: u, password: p", "", "http")]
@@ -328,7 +328,7 @@ const CERTIFICATE: &str = "client-certificate: ann.crt, client-key: ann.key";
 )]
 #[case::cluster_flag(TLS, "token: t", "--cluster plain", "http")]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_sees_the_same(#[case] cluster: &str, #[case] user: &str, #[case] args: &str, #[case] expected: &str) {
+async fn credentials_match_kubectl(#[case] cluster: &str, #[case] user: &str, #[case] args: &str, #[case] expected: &str) {
     let user = if user == "{}" { "{}".to_owned() } else { format!("{{{user}}}") };
     let config = format!(
         "{{apiVersion: v1, kind: Config, current-context: c, contexts: [{{name: c, context: {{cluster: one, user: ann}}}}],
@@ -360,6 +360,6 @@ const BROKEN: &str = "{apiVersion: v1, kind: Config, current-context: nowhere,
 #[case::unknown_context(&[BROKEN, SECOND], "--context prd", "refused: context \"prd\" does not exist; known contexts: bare, dev, nothing, nowhere, plain, prod")]
 #[case::unknown_cluster(&[SECOND], "--cluster three", "refused: cluster \"three\" does not exist; known clusters: one, two")]
 #[tokio::test(flavor = "multi_thread")]
-async fn files_are_merged_alike(#[case] contents: &[&str], #[case] args: &str, #[case] expected: &str) {
+async fn merging_matches_kubectl(#[case] contents: &[&str], #[case] args: &str, #[case] expected: &str) {
     both(contents, args, expected).await;
 }

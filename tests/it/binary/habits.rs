@@ -10,7 +10,7 @@ fn done(ended: Ended) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_words_of_kubectl_lead_to_what_a_run_did() {
+async fn kubectl_style_commands_inspect_a_run() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let run = |line: &str| desk.run(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat());
@@ -58,7 +58,7 @@ mod embedded {
     }
 
     #[test]
-    fn a_demo_that_is_stopped_leaves_nothing_to_go_on_with() {
+    fn an_interrupted_demo_suggests_no_resume() {
         let desk = Desk::new();
         let (said, code) = interrupted(desk.command(&["demo"]).spawn().unwrap(), "run 1", || ());
         let (_, last) = said.split_once("run 1").unwrap();
@@ -67,7 +67,7 @@ mod embedded {
     }
 
     #[test]
-    fn a_sandbox_begins_with_a_workload_and_a_line_to_copy() {
+    fn a_sandbox_starts_with_a_workload_and_usage_hints() {
         let desk = Desk::new();
         let sandbox = desk.command(&["sandbox", "--write-kubeconfig", "config"]).spawn().unwrap();
         let (said, code) = interrupted(sandbox, "kubectl kapr rollout deployment/web", || {

@@ -63,7 +63,7 @@ fn files(#[case] content: &[u8], #[case] words: &[&str]) {
 #[case::absent("none.yaml", "none.yaml does not exist")]
 #[case::escapes_in_the_name("no\x1b[2Jfile", "no\\u{1b}[2Jfile does not exist")]
 #[case::empty_folder("folder", "directory folder has no .yaml, .yml or .json file")]
-#[case::nobody_listens(
+#[case::connection_refused(
     "https://ann:hunter2@127.0.0.1:1/x.yaml?sig=hunter3",
     "cannot get https://127.0.0.1:1/x.yaml?..."
 )]
@@ -82,7 +82,7 @@ fn sources(#[case] source: &str, #[case] words: &str) {
 
 #[test]
 #[cfg(unix)]
-fn a_pipe_that_nobody_writes_to_is_waited_for_with_a_word() {
+fn a_blocked_pipe_prints_a_notice() {
     let desk = Desk::new();
     let pipe = desk.dir.path().join("pipe");
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
@@ -134,7 +134,7 @@ async fn flags(#[case] more: &[&str], #[case] words: &[&str]) {
 #[case::nothing_named(&["deploy/web"], 2, &["no recommendation was given"])]
 #[case::empty(&["deploy/", "--set=app=requests.cpu=1"], 2, &["names no workload"])]
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_that_are_not_there(#[case] more: &[&str], #[case] code: i32, #[case] words: &[&str]) {
+async fn missing_or_invalid_targets(#[case] more: &[&str], #[case] code: i32, #[case] words: &[&str]) {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     desk.run(&[&["rollout", "-n", "shop", "--yes"], more].concat()).refused(code, words);
@@ -148,7 +148,7 @@ async fn objects_that_are_not_there(#[case] more: &[&str], #[case] code: i32, #[
 #[case("rollback")]
 #[case("abort")]
 #[case("denied")]
-fn names_stay_in_their_place_of_a_path(#[case] verb: &str) {
+fn names_cannot_escape_the_request_path(#[case] verb: &str) {
     let desk = Desk::new();
     for name in ["deploy/../x", "deploy/..", "deploy/a%2e", "deploy/a\x1b[2J", "deploy/a\u{202e}b"] {
         let ended = desk.run(&[verb, name, "-n", "shop", "--server=http://127.0.0.1:1"]);

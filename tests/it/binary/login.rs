@@ -28,7 +28,7 @@ fn wait_for(what: &str, mut seen: impl FnMut() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_to_log_in_at_is_seen_while_the_plugin_waits() {
+async fn a_login_url_is_visible_while_the_plugin_waits() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
@@ -82,7 +82,7 @@ impl Terminal {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_question_in_the_middle_of_a_run_has_the_terminal_for_itself() {
+async fn a_prompt_during_a_run_suspends_the_live_view() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));

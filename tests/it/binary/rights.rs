@@ -20,7 +20,7 @@ async fn budgets_have_to_be_readable_where_containers_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_says_that_the_revision_is_denied() {
+async fn a_plan_reports_a_denied_revision() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let huge = "--set=app=requests.cpu=500";
@@ -44,7 +44,7 @@ async fn a_plan_says_that_the_revision_is_denied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_missing_rights_are_named_with_the_yaml_that_grants_them() {
+async fn missing_permissions_are_listed_with_rbac_manifests() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let denied = [
@@ -82,7 +82,7 @@ async fn the_missing_rights_are_named_with_the_yaml_that_grants_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namespace_that_is_not_there_fails_the_check() {
+async fn a_missing_namespace_fails_the_check() {
     let desk = Desk::new();
     let _cluster = Cluster::start(&desk).await;
     let checked = desk.run(&["check", "-n", "nosuch"]);

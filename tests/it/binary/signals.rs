@@ -7,7 +7,7 @@ use super::process::{Cluster, Desk, Ended};
 
 /// `timeout` signals both the process and its process group.
 #[tokio::test(flavor = "multi_thread")]
-async fn two_signals_within_a_moment_are_one_wish() {
+async fn two_rapid_signals_stop_gracefully() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=1m", "--yes", "-o", "json", "-n", "shop"];

@@ -63,7 +63,7 @@ async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_gives_way_to_what_its_source_wants_now() {
+async fn follow_supersedes_a_run_when_the_source_changes() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let file = |cpu: &str| {

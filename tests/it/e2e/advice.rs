@@ -32,7 +32,7 @@ fn entry(place: &Place, name: &str, request: f64) -> Value {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn what_tools_recommend_is_made_to_fit(#[values(V1_38)] version: Version) {
+fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "advice");
     let limits = json!([{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]);
     place.apply(&json!({
@@ -149,7 +149,7 @@ fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] versi
 /// Applies the manifest with Flux's field manager.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn who_clears_a_policy_is_told_what_the_next_sync_does(#[values(V1_37)] version: Version) {
+fn persist_clear_warns_about_the_next_flux_sync(#[values(V1_37)] version: Version) {
     let place = Place::open(version, "flux");
     let mut manifest = deployment("web", 1);
     let sync = ["apply", "--server-side", "--force-conflicts", "--field-manager=kustomize-controller", "-f", "-"];

@@ -46,7 +46,7 @@ fn wait_allowed(place: &Place, user: &str, allowed: bool, question: &[&str]) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn the_document_alone_is_enough_for_everything(#[values(V1_38)] version: Version) {
+fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "document");
     place.start(&deployment("web", 3), 3);
     grant(&place, &rules(""));
@@ -83,7 +83,7 @@ fn the_document_alone_is_enough_for_everything(#[values(V1_38)] version: Version
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn the_built_in_roles_lack_what_is_named_and_printed(
+fn check_grants_what_the_built_in_roles_lack(
     #[values(V1_38)] version: Version,
     #[values("edit", "admin")] role: &str,
 ) {
@@ -115,7 +115,7 @@ fn the_built_in_roles_lack_what_is_named_and_printed(
 #[case::workload("deployments", &["get", "deployments"])]
 #[case::binding("", &["list", "pods"])]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_right_that_goes_in_the_middle_stops_the_run(
+fn a_revoked_permission_stops_the_run(
     #[values(V1_38)] version: Version,
     #[case] resource: &str,
     #[case] question: &[&str],

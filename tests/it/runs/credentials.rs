@@ -85,7 +85,7 @@ async fn rotated(from: From, new: &str, accepted: &'static str) -> (Stage, RunRe
 
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_goes_on_with_the_new_ones(#[values(From::Kubeconfig, From::TokenFile, From::Plugin)] from: From) {
+async fn a_run_continues_with_rotated_credentials(#[values(From::Kubeconfig, From::TokenFile, From::Plugin)] from: From) {
     let (stage, result, _) = rotated(from, "new", "new").await;
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
@@ -93,7 +93,7 @@ async fn a_run_goes_on_with_the_new_ones(#[values(From::Kubeconfig, From::TokenF
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_stops_when_the_new_ones_are_refused_too() {
+async fn a_run_stops_if_the_new_credentials_are_rejected() {
     let (stage, result, _) = rotated(From::TokenFile, "new", "another").await;
     let Conclusion::Stopped(Stop::Refused { message }) = &result.conclusion else { panic!("{result:?}") };
     assert!(message.ends_with("the API server does not accept the credentials (Unauthorized)"), "{message}");

@@ -45,7 +45,7 @@ fn reads(stage: &Stage, part: &str) -> usize {
 
 /// The server handles four patches at a time and throttles the rest with `Retry-After: 7`.
 #[tokio::test(start_paused = true)]
-async fn a_server_with_too_many_requests_gets_none_and_then_no_more_than_it_takes() {
+async fn throttling_pauses_patches_and_lowers_concurrency() {
     const TAKES: Duration = Duration::from_millis(100);
     let stage = wide(40).await;
     let patches = Arc::new(Mutex::new(Vec::<(Instant, bool)>::new()));
@@ -68,7 +68,7 @@ async fn a_server_with_too_many_requests_gets_none_and_then_no_more_than_it_take
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_of_many_reads_no_more_for_a_long_pause() {
+async fn a_fleet_run_does_not_poll_during_a_pause() {
     let mut counts = Vec::new();
     for pause in [30, 120] {
         let stage = wide(2).await;
@@ -80,7 +80,7 @@ async fn one_of_many_reads_no_more_for_a_long_pause() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_sign_of_life_does_for_all_runs_but_not_for_long() {
+async fn a_health_probe_is_shared_briefly_between_runs() {
     let stage = wide(1).await;
     let ann = stage.actor("ann");
     let subject = stage.subject(&ann).await;
@@ -98,7 +98,7 @@ async fn one_sign_of_life_does_for_all_runs_but_not_for_long() {
 #[case::without_the_list(20, Some(("list", "nodes")), 2)]
 #[case::without_the_watch(20, Some(("watch", "pods")), 2)]
 #[tokio::test(start_paused = true)]
-async fn a_fleet_knows_of_nodes_what_each_would_say(
+async fn the_node_cache_matches_direct_reads(
     #[case] workloads: usize,
     #[case] denied: Option<(&str, &str)>,
     #[case] single: usize,
@@ -129,7 +129,7 @@ async fn a_fleet_knows_of_nodes_what_each_would_say(
 
 /// Throttling is treated like an outage: it is no evidence against the values, and would block a rollback too.
 #[tokio::test(start_paused = true)]
-async fn the_time_that_the_server_asks_for_fails_no_pod() {
+async fn throttled_time_does_not_count_toward_the_resize_timeout() {
     let stage = wide(3).await;
     for (wish, cpu) in [(Wish::Rollout(MORE, at_once()), "150m"), (Wish::RollBack, "100m")] {
         let until = Instant::now() + at_once().resize_timeout * 2;

@@ -46,7 +46,7 @@ async fn lose(stage: &Stage, denied: Vec<Denied>) -> RunResult {
 #[case::owners(&[("list", "apps", "replicasets", "")], "replicasets")]
 #[case::everything(&[("*", "*", "*", "*")], "cannot")]
 #[tokio::test(start_paused = true)]
-async fn a_lost_right_stops_the_run_and_it_is_taken_up_later(
+async fn a_revoked_permission_stops_the_run_resumably(
     #[case] denied: &[(&str, &str, &str, &str)],
     #[case] names: &str,
 ) {
@@ -73,7 +73,7 @@ async fn a_lost_right_stops_the_run_and_it_is_taken_up_later(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_right_that_is_lost_on_the_way_back_leaves_a_rollback_to_take_up() {
+async fn a_revoked_permission_stops_a_rollback_resumably() {
     let stage = Stage::eleven().await;
     stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     stage.sandbox.deny(vec![Denied::new("patch", "", "pods", "resize")]);
@@ -139,7 +139,7 @@ fn asked(seen: &Seen) -> Option<(String, String, String)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_call_needs_more_than_the_document_grants() {
+async fn rbac_yaml_covers_every_request() {
     let stage = Stage::eleven().await;
     stage.sandbox.clear_requests();
     stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
@@ -163,7 +163,7 @@ const WEBHOOK: &str = "admission webhook \"team.example.com\" denied the request
 #[case::record("/configmaps/kapr-deployment-web")]
 #[case::lease("/leases/kapr-deployment-web")]
 #[tokio::test(start_paused = true)]
-async fn admission_that_lets_nothing_in_any_more_stops_the_run_and_it_is_taken_up_later(
+async fn a_denied_record_or_lease_write_stops_the_run_resumably(
     #[case] end: &'static str,
     #[values(400, 409, 500)] code: u16,
 ) {
@@ -220,7 +220,7 @@ async fn a_webhook_that_does_not_answer_is_waited_for() {
 
 /// The rollback is denied too, so each affected pod is listed with the webhook's message.
 #[tokio::test(start_paused = true)]
-async fn admission_that_refuses_the_patches_of_a_run_ends_it_with_its_words() {
+async fn denied_resizes_end_the_run_with_the_webhook_message() {
     let stage = Stage::eleven().await;
     let count = std::sync::atomic::AtomicUsize::new(0);
     stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
