@@ -105,10 +105,10 @@ fn lines(text: &str) -> String {
     text.split('\n').map(|line| clean(line)).collect::<Vec<_>>().join("\n")
 }
 
-const CHECK: &str = "`kubectl kapr check` names each missing right and prints the YAML that grants it";
+const CHECK: &str = "`kubectl kapr check` lists the missing permissions and prints RBAC manifests that grant them";
 
 /// The hint for a write denied by admission.
-const LET_IN: &str = "a run keeps its record in a ConfigMap and holds the workload with a Lease, both labelled app.kubernetes.io/managed-by=kubectl-kapr: let these in";
+const LET_IN: &str = "a run needs a ConfigMap and a Lease, both labelled app.kubernetes.io/managed-by=kubectl-kapr: allow these in the webhook, policy or quota";
 
 impl From<ClusterError> for CommandError {
     fn from(error: ClusterError) -> Self {
@@ -124,7 +124,7 @@ impl From<StoreError> for CommandError {
         match error {
             StoreError::Forbidden { .. } => Self::new(Exit::RefusedBefore, error).hint(CHECK),
             StoreError::Unreadable { .. } => Self::new(Exit::Unexpected, error)
-                .hint("use the version of kubectl-kapr that wrote it, or remove that ConfigMap to forget the runs of this workload"),
+                .hint("use the version of kubectl-kapr that wrote it, or delete that ConfigMap to discard this workload's history"),
             StoreError::Denied { .. } => Self::new(Exit::RefusedBefore, error).hint(LET_IN),
             StoreError::WebhookSilent { .. } | StoreError::NamespaceEnds { .. } | StoreError::TooLarge { .. } => {
                 Self::new(Exit::RefusedBefore, error)
@@ -167,7 +167,7 @@ impl From<HoldError> for CommandError {
                 let follow = format!("to follow it: {}", command("status -w", workload));
                 Self::new(Exit::HeldByAnother, error)
                     .hint(follow)
-                    .hint("to stop it and take over: the same command with --supersede")
+                    .hint("to stop it and take over: rerun with --supersede")
             }
             HoldError::Store(error) => error.into(),
         }
@@ -181,23 +181,23 @@ impl From<Failed<Self>> for CommandError {
             Failed::Declined(error) => error,
             Failed::Engine(error) => error.into(),
             Failed::Overtaken { workload } => {
-                Self::say(Exit::HeldByAnother, "another operator wrote to the record just now")
-                    .hint(format!("to see who, and where the run stands: {}", command("status", &workload)))
+                Self::say(Exit::HeldByAnother, "another kapr process just modified the record")
+                    .hint(format!("to see the run's status: {}", command("status", &workload)))
             }
             Failed::Shared { workload, with, run, by } => {
-                let sentence = format!("{workload} has the pods of {with}, whose run {run} by {by} is not over");
+                let sentence = format!("{workload} shares its pods with {with}, whose run {run} by {by} is unfinished");
                 Self::say(Exit::HeldByAnother, sentence)
                     .hint(format!("to follow it: {}", command("status -w", &with)))
-                    .hint(format!("to go on with it, or to end it: {}, or abort", command("resume", &with)))
+                    .hint(format!("to continue or end it: {}, or abort", command("resume", &with)))
             }
             Failed::TimedOut => {
-                Self::say(Exit::TimedOut, "--timeout passed before the workload was held; nothing was changed")
+                Self::say(Exit::TimedOut, "--timeout expired before the lease was acquired; nothing was changed")
             }
             Failed::Interrupted { signal } => {
                 let exit = if signal == 2 { Exit::Interrupted } else { Exit::Terminated };
                 Self::say(exit, "stopped before anything was changed")
             }
-            Failed::NoRun => Self::refused("the record holds no run that is not over"),
+            Failed::NoRun => Self::refused("the record has no unfinished run"),
         }
     }
 }
@@ -223,7 +223,7 @@ impl From<ConnectError> for CommandError {
                 | ConnectError::NoCurrentContext { .. }
         );
         let made = Self::new(exit, error);
-        if about_file { made.hint("name another file with --kubeconfig or $KUBECONFIG") } else { made }
+        if about_file { made.hint("specify another file with --kubeconfig or $KUBECONFIG") } else { made }
     }
 }
 
@@ -245,16 +245,18 @@ impl From<Unplaced> for CommandError {
             Unplaced::Absent { .. } => {
                 "for a chart: --values-file FILE, and --values-path CONTAINER=PATH; another repository: --repo DIR"
             }
-            Unplaced::Several { .. } => "--file says which one is meant: a manifest, or a folder with a kustomization",
+            Unplaced::Several { .. } => "select one with --file: a manifest, or a directory with a kustomization",
             Unplaced::NotThere { .. } | Unplaced::NoFile { .. } => {
-                "name a manifest, a patch, or a folder with a kustomization, from where you are"
+                "specify a manifest, a patch or a kustomization directory, relative to the current directory"
             }
             Unplaced::Replaced { .. } => "write the values into its manifest, or into a JSON patch",
             Unplaced::JsonPatch { .. } => "write the values there, or make it a strategic merge patch",
-            Unplaced::ByLabels { .. } => "--file says where the values go instead",
-            Unplaced::NoPath { .. } => "--values-path CONTAINER=PATH says where the chart has them",
-            Unplaced::NoContainer { .. } => "deploy what git has first, or resize with what it has",
-            Unplaced::AboveLimit { .. } => "a run with both, the request and the limit, proves both",
+            Unplaced::ByLabels { .. } => "use --file to write the values elsewhere",
+            Unplaced::NoPath { .. } => "use --values-path CONTAINER=PATH to locate them in the chart's values",
+            Unplaced::NoContainer { .. } => {
+                "deploy the manifest from git first, or resize the containers that it defines"
+            }
+            Unplaced::AboveLimit { .. } => "run a rollout that sets both the request and the limit",
             // The diagnostic already has a position and a hint.
             Unplaced::Unreadable(complaint) => {
                 return Self { exit: Exit::RefusedBefore, ..SourceError::from(complaint.clone()).into() };
@@ -267,7 +269,7 @@ impl From<Unplaced> for CommandError {
 impl From<GitError> for CommandError {
     fn from(error: GitError) -> Self {
         match error {
-            GitError::NoGit(_) => Self::new(Exit::Usage, error).hint("install git, or put it into $PATH"),
+            GitError::NoGit(_) => Self::new(Exit::Usage, error).hint("install git, or add it to $PATH"),
             GitError::Refused { ref words, .. } => {
                 let words = words.clone();
                 Self::new(Exit::RefusedBefore, error).block(words)

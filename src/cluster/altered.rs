@@ -42,7 +42,7 @@ impl Altered {
         let (is, wanted) = (show(has), show(expected));
         match (mode, expected) {
             (WriteMode::DryRun, None) => {
-                format!("{who} would add {key}={is} to container {container}, which cannot be taken away")
+                format!("{who} would add {key}={is} to container {container}, which cannot be removed")
             }
             (WriteMode::DryRun, Some(_)) => {
                 format!("container {container} {key} would become {is}, not {wanted}: {who} changes it")

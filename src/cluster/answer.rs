@@ -137,7 +137,12 @@ mod tests {
     #[case::too_many(429, "The server has received too many requests and has asked us to try again later", json!({}), Meaning::Busy)]
     #[case::no_leader(500, "etcdserver: leader changed", json!({}), Meaning::Lost)]
     #[case::overloaded(503, "apiserver not ready", json!({}), Meaning::Lost)]
-    fn classifies_api_errors(#[case] code: u16, #[case] words: &str, #[case] details: Value, #[case] expected: Meaning) {
+    fn classifies_api_errors(
+        #[case] code: u16,
+        #[case] words: &str,
+        #[case] details: Value,
+        #[case] expected: Meaning,
+    ) {
         assert_eq!(Meaning::of(&status(code, words, &details)), expected);
     }
 }

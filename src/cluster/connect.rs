@@ -115,9 +115,9 @@ pub enum ConnectError {
     KubeconfigUnreadable { path: PathBuf, source: io::Error },
     #[error("kubeconfig {} is not valid: {reason}", path.display())]
     KubeconfigInvalid { path: PathBuf, reason: String },
-    #[error("there is no kubeconfig: set KUBECONFIG, or name a file with --kubeconfig or a server with --server")]
+    #[error("no kubeconfig found: set KUBECONFIG, or pass --kubeconfig or --server")]
     NoKubeconfig,
-    #[error("no context is chosen in {files}; name one with --context (known contexts: {known})")]
+    #[error("no current context is set in {files}; pass --context (known contexts: {known})")]
     NoCurrentContext { files: String, known: String },
     #[error("{what} \"{name}\" does not exist; known {what}s: {known}")]
     Unknown { what: &'static str, name: String, known: String },
@@ -131,7 +131,7 @@ pub enum ConnectError {
     NoServer { cluster: String },
     #[error("server address \"{server}\" is not a URL of the form https://HOST:PORT")]
     BadServer { server: String },
-    #[error("{origin} is \"{proxy}\", which is not an http, https or socks5 address")]
+    #[error("{origin} is \"{proxy}\", which is not an http, https or socks5 URL")]
     Proxy { origin: &'static str, proxy: String },
     #[error("cannot read the {what} {}", path.display())]
     File { what: &'static str, path: PathBuf, source: io::Error },
@@ -141,11 +141,11 @@ pub enum ConnectError {
     Credentials { user: String, reason: String },
     #[error("cannot use the service account of this pod: {reason}")]
     InCluster { reason: String },
-    #[error("the client for {server} cannot be made: {reason}")]
+    #[error("cannot create a client for {server}: {reason}")]
     Client { server: String, reason: String },
-    #[error("the kubeconfig now leads to {now} instead of {was}; start the command again if that is meant")]
+    #[error("the kubeconfig now points to {now} instead of {was}; rerun the command if that is intended")]
     ServerChanged { was: String, now: String },
-    #[error("this connection was given a client and cannot make a new one")]
+    #[error("this connection wraps an existing client and cannot reconnect")]
     NotRebuildable,
 }
 

@@ -13,7 +13,7 @@ pub enum CallError {
     #[error("cannot reach the API server {server}: {reason}")]
     Unreachable { server: String, reason: String },
     /// A 401 or 403 right after an API server restart. The request had no effect.
-    #[error("the API server {server} has just come back, and does not let us in yet")]
+    #[error("the API server {server} has just restarted and is not authorizing requests yet")]
     Starting { server: String },
     /// The request may have been applied.
     #[error("the API server {server} did not answer {method} {path} within {}", humantime::format_duration(*after))]
@@ -23,16 +23,16 @@ pub enum CallError {
     Lost { server: String, method: String, path: String, reason: String },
     /// An intermediary responded instead of the API server.
     #[error(
-        "{server} answered {method} {path} with a web page (HTTP {status}{title}): a proxy or a login page is in the way"
+        "{server} answered {method} {path} with a web page (HTTP {status}{title}): a proxy or login page intercepted the request"
     )]
     WebPage { server: String, method: String, path: String, status: u16, title: String },
     /// An intermediary responded, or the address is not an API server.
     #[error(
-        "{server} answered {method} {path} with a redirect (HTTP {status}): a login page is in the way, or this is not the address of an API server"
+        "{server} answered {method} {path} with a redirect (HTTP {status}): a login page intercepted the request, or this is not an API server"
     )]
     Redirect { server: String, method: String, path: String, status: u16 },
     /// The request was not sent.
-    #[error("cannot get new credentials: {reason}")]
+    #[error("cannot refresh credentials: {reason}")]
     Credentials { reason: String },
 }
 
@@ -83,9 +83,9 @@ pub fn explain(error: &kube::Error) -> String {
             None => chain(inner.as_ref()),
         },
         kube::Error::SerdeError(inner) => {
-            format!("the API server's answer is not what was asked for ({})", one_line(&inner.to_string()))
+            format!("cannot decode the API server's response ({})", one_line(&inner.to_string()))
         }
-        kube::Error::FromUtf8(_) => "the API server's answer is not text".to_owned(),
+        kube::Error::FromUtf8(_) => "the API server's response is not valid UTF-8".to_owned(),
         kube::Error::Auth(inner) => credentials(inner),
         other => other.source().map_or_else(|| one_line(&other.to_string()), chain),
     }
@@ -108,7 +108,7 @@ pub fn credentials(error: &AuthError) -> String {
     match error {
         AuthError::AuthExecRun { cmd, out } => {
             let said = String::from_utf8_lossy(&out.stderr);
-            let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
+            let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no output");
             format!("credential plugin \"{cmd}\" failed ({}): {}", out.status, one_line(last))
         }
         AuthError::AuthExecStart(source) => format!("the credential plugin cannot be started: {source}"),

@@ -273,7 +273,7 @@ pub(super) async fn list_pods<P: Send + 'static>(
         };
         let next = later.clone().continue_token(&token);
         let (next, read) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(read));
-        pods.extend(read.expect("a page is read to its end").map_err(failed)?);
+        pods.extend(read.expect("decoding a page does not panic").map_err(failed)?);
         page = next.map_err(failed)?;
     }
 }

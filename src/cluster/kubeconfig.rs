@@ -120,7 +120,7 @@ fn no_cluster(loaded: &Loaded, context: Option<String>) -> ConnectError {
         return ConnectError::BadData {
             what: "cluster",
             owner: format!("context \"{context}\""),
-            reason: "is not named".to_owned(),
+            reason: "is not set".to_owned(),
         };
     }
     if loaded.files.is_empty() {
@@ -281,7 +281,7 @@ users:
             assert!(error.contains(" is not valid: expected ") && !error.contains("s3cret"), "{error}");
         }
         let error = refused(&with(|o| o.context = Some("empty".into())));
-        assert_eq!(error, "the cluster of context \"empty\" is not named");
+        assert_eq!(error, "the cluster of context \"empty\" is not set");
     }
 
     #[test]
@@ -314,13 +314,13 @@ users:
     #[test]
     fn invalid_files_give_one_line_errors() {
         assert_eq!(sentence(None), "kubeconfig FILE does not exist");
-        assert_eq!(sentence(Some("")), "no context is chosen in FILE; name one with --context (known contexts: none)");
+        assert_eq!(sentence(Some("")), "no current context is set in FILE; pass --context (known contexts: none)");
         let invalid = sentence(Some("clusters: [oops"));
         assert!(invalid.starts_with("kubeconfig FILE is not valid: ") && !invalid.contains('\n'), "{invalid}");
         let no_current = ONE.replace("current-context: dev", "");
         assert_eq!(
             sentence(Some(&no_current)),
-            "no context is chosen in FILE; name one with --context (known contexts: broken, dev)"
+            "no current context is set in FILE; pass --context (known contexts: broken, dev)"
         );
     }
 

@@ -55,7 +55,7 @@ pub struct RequestTrace {
 impl fmt::Display for RequestTrace {
     /// kubectl's format: `GET https://host/path 200 OK in 12 milliseconds`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let status = self.status.map_or_else(|| "no answer".to_owned(), |status| status.to_string());
+        let status = self.status.map_or_else(|| "no response".to_owned(), |status| status.to_string());
         write!(f, "{} {} {status} in {} milliseconds", self.method, self.url, self.latency.as_millis())
     }
 }
@@ -332,7 +332,7 @@ impl Link {
             return Err(self.web_page(parts.status, &method, &path));
         }
         if !is_complete(&parts, &bytes) {
-            return Err(lost("the answer ends in the middle".to_owned()).into());
+            return Err(lost("the response is truncated".to_owned()).into());
         }
         Ok(Response::from_parts(parts, Body::from(bytes)))
     }
@@ -432,7 +432,7 @@ impl Link {
 /// Runs `work` as its own task, so that it progresses while the caller is not polled: the caller may be waiting for a
 /// request that is blocked on `work`. Dropping the future aborts the task.
 async fn apart<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T, JoinError> {
-    JoinSet::from_iter([work]).join_next().await.expect("there is one")
+    JoinSet::from_iter([work]).join_next().await.expect("the set has one task")
 }
 
 /// Sets a header, or removes it if the value is empty or invalid.

@@ -16,7 +16,7 @@ async fn an_unpolled_request_does_not_block_the_refresh() {
     let link = Link::new((String::new(), None), answering(401), None, Invocation::default(), Some(rebuild));
     let call = || Box::pin(link.call(Mode::Write, Request::new(Body::empty())));
     let mut first = call();
-    assert!(tokio::time::timeout(Duration::from_secs(1), &mut first).await.is_err(), "it has begun to renew them");
-    let second = tokio::time::timeout(Duration::from_mins(1), call()).await.expect("an answer");
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut first).await.is_err(), "the refresh is in progress");
+    let second = tokio::time::timeout(Duration::from_mins(1), call()).await.expect("the second request completes");
     assert_eq!([second.unwrap().status(), first.await.unwrap().status()], [StatusCode::OK; 2]);
 }

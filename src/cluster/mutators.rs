@@ -26,7 +26,7 @@ fn named(policies: &Value, webhooks: &Value) -> String {
     let webhooks = list(&webhooks["items"]).filter(|object| webhook(object));
     let all = policies.map(|object| name("MutatingAdmissionPolicy", object));
     let all = all.chain(webhooks.map(|object| name("MutatingWebhookConfiguration", object))).collect::<Vec<_>>();
-    if all.is_empty() { "the cluster's admission".to_owned() } else { all.join(" or ") }
+    if all.is_empty() { "an admission controller".to_owned() } else { all.join(" or ") }
 }
 
 fn matches_resize(rules: &Value) -> bool {
@@ -53,8 +53,8 @@ mod tests {
     #[rstest]
     #[case::by_name("pods/resize", "UPDATE", "MutatingAdmissionPolicy one or MutatingWebhookConfiguration two")]
     #[case::by_wildcards("*/*", "*", "MutatingAdmissionPolicy one or MutatingWebhookConfiguration two")]
-    #[case::only_new_pods("pods/resize", "CREATE", "the cluster's admission")]
-    #[case::only_the_pod_itself("pods", "UPDATE", "the cluster's admission")]
+    #[case::only_new_pods("pods/resize", "CREATE", "an admission controller")]
+    #[case::only_the_pod_itself("pods", "UPDATE", "an admission controller")]
     fn names_mutators_whose_rules_match_a_resize(#[case] resource: &str, #[case] operation: &str, #[case] want: &str) {
         let rules = json!([{"apiGroups": [""], "operations": [operation], "resources": [resource]}]);
         let policy = json!({"metadata": {"name": "one"}, "spec": {"matchConstraints": {"resourceRules": rules}}});

@@ -33,11 +33,11 @@ pub(super) async fn log_in(
             user.client_key_data = Some(pem(key).into());
         }
         (None, None) if status.token.is_some() => {}
-        _ => return Err(format!("credential plugin \"{}\" gave neither a token nor a certificate", name(&exec))),
+        _ => return Err(format!("credential plugin \"{}\" returned neither a token nor a certificate", name(&exec))),
     }
     user.token = status.token.map(Into::into);
     let end = status.expiration_timestamp.map(|text| text.parse::<Timestamp>()).transpose();
-    end.map_err(|_| format!("credential plugin \"{}\" gave an end that is not a time", name(&exec)))
+    end.map_err(|_| format!("credential plugin \"{}\" returned an invalid expirationTimestamp", name(&exec)))
 }
 
 /// A guard that reserves the terminal for the plugin, and releases it even if the caller is cancelled.
@@ -84,7 +84,7 @@ async fn run(exec: &ExecConfig, environment: &Environment, talks: Option<&Hook<b
     let interactive = match exec.interactive_mode {
         Some(ExecInteractiveMode::Never) => false,
         Some(ExecInteractiveMode::Always) if !terminal => {
-            return Err(format!("credential plugin \"{}\" asks questions and there is no terminal", name(exec)));
+            return Err(format!("credential plugin \"{}\" is interactive, but stdin is not a terminal", name(exec)));
         }
         _ => terminal,
     };
@@ -196,7 +196,7 @@ mod tests {
 
         let mut empty = user("echo '{status: {}}'");
         let reason = log_in(&mut empty, &Environment::default(), None).await.unwrap_err();
-        assert_eq!(reason, "credential plugin \"sh\" gave neither a token nor a certificate");
+        assert_eq!(reason, "credential plugin \"sh\" returned neither a token nor a certificate");
 
         let mut absent = user("");
         absent.exec.as_mut().unwrap().command = Some("no-such-plugin".to_owned());
@@ -206,7 +206,7 @@ mod tests {
         let mut asking = user("");
         asking.exec.as_mut().unwrap().interactive_mode = Some(ExecInteractiveMode::Always);
         let reason = log_in(&mut asking, &Environment::default(), None).await.unwrap_err();
-        assert_eq!(reason, "credential plugin \"sh\" asks questions and there is no terminal");
+        assert_eq!(reason, "credential plugin \"sh\" is interactive, but stdin is not a terminal");
     }
 
     #[tokio::test]

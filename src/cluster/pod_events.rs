@@ -45,7 +45,7 @@ pub(super) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: b
 fn frame(held: &mut BytesMut) -> Result<Option<Event>, Error> {
     let Some(length) = held.first_chunk().map(|length| u32::from_be_bytes(*length)) else { return Ok(None) };
     let length = usize::try_from(length).ok().filter(|length| *length <= LONGEST);
-    let end = 4 + length.ok_or_else(|| Error::custom("an event is too long"))?;
+    let end = 4 + length.ok_or_else(|| Error::custom("watch event is too large"))?;
     if held.len() < end {
         return Ok(None);
     }
@@ -79,7 +79,7 @@ impl Object<'_> {
             "DELETED" => self.read(POD).map(Event::Deleted),
             "BOOKMARK" => self.read(POD).map(Event::Bookmark),
             "ERROR" => self.read(FAILURE).map(Event::Failed),
-            _ => Err(Error::custom("an event is of no known kind")),
+            _ => Err(Error::custom("unknown watch event type")),
         }
     }
 

@@ -131,7 +131,7 @@ impl<P: Send + 'static> Watch<P> {
         let params = WatchParams::default().labels(&self.selector).timeout(WATCH_SECONDS);
         let opened = tokio::time::timeout(OPENS_WITHIN, self.api.watch(&params, &version)).await;
         let Ok(opened) = opened else {
-            self.ready.push_back(PodChange::Blind("the watch of the pods does not open".to_owned()));
+            self.ready.push_back(PodChange::Blind("timed out opening the pod watch".to_owned()));
             self.back_off();
             return State::Open { version };
         };

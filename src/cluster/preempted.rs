@@ -40,8 +40,7 @@ pub(super) async fn preempted(
         }
         answer => answer,
     };
-    let events =
-        events.map_err(|error| ClusterError::of("cannot list the events of pods that were sent away", &error))?;
+    let events = events.map_err(|error| ClusterError::of("cannot list preemption events", &error))?;
     Ok(events.items.iter().filter(|event| fits(event)).map(left).collect())
 }
 

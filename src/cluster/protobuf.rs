@@ -48,13 +48,13 @@ pub(super) fn is_whole(body: &[u8]) -> bool {
 }
 
 fn object(body: &[u8]) -> Result<Raw<'_>, Error> {
-    let mut rest = body.strip_prefix(MAGIC).ok_or_else(|| Error::custom("the answer is no protobuf of Kubernetes"))?;
+    let mut rest = body.strip_prefix(MAGIC).ok_or_else(|| Error::custom("the response is not Kubernetes protobuf"))?;
     while let Some((number, value)) = next(&mut rest)? {
         if number == 2 {
             return Ok(value);
         }
     }
-    Err(Error::custom("the answer holds no object"))
+    Err(Error::custom("the response contains no object"))
 }
 
 #[derive(Clone, Copy)]
@@ -86,7 +86,7 @@ impl<'de> Raw<'de> {
 }
 
 fn cut() -> Error {
-    Error::custom("the answer ends in the middle")
+    Error::custom("the response is truncated")
 }
 
 fn take<'de>(rest: &mut &'de [u8], count: u64) -> Result<&'de [u8], Error> {
@@ -111,7 +111,7 @@ fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
             return Ok(value);
         }
     }
-    Err(Error::custom("a number is too long"))
+    Err(Error::custom("varint is too long"))
 }
 
 /// The next field of a message.
@@ -128,7 +128,7 @@ fn next<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Error> {
             Raw::Bytes(take(rest, length)?)
         }
         5 => Raw::Bytes(take(rest, 4)?),
-        _ => return Err(Error::custom("a field is of no known kind")),
+        _ => return Err(Error::custom("unknown wire type")),
     };
     Ok(Some((u32::try_from(head >> 3).map_err(Error::custom)?, value)))
 }
@@ -185,7 +185,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         match kind {
             Kind::Text => visitor.visit_borrowed_str(raw.text()?),
             Kind::Number | Kind::Truth => {
-                let Raw::Number(number) = raw else { return Err(Error::custom("a number is none")) };
+                let Raw::Number(number) = raw else { return Err(Error::custom("expected a varint")) };
                 if matches!(kind, Kind::Truth) {
                     visitor.visit_bool(number != 0)
                 } else {

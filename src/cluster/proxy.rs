@@ -214,6 +214,6 @@ mod tests {
     fn an_unusable_proxy_is_named_without_its_password() {
         let environment = Environment { https_proxy: Some("ftp://me:pw@p:21".to_owned()), ..Environment::default() };
         let error = choose(&"https://a".parse().unwrap(), None, &environment).unwrap_err().to_string();
-        assert_eq!(error, "HTTPS_PROXY is \"ftp://p:21\", which is not an http, https or socks5 address");
+        assert_eq!(error, "HTTPS_PROXY is \"ftp://p:21\", which is not an http, https or socks5 URL");
     }
 }

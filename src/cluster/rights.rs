@@ -108,106 +108,102 @@ const FOLLOW: &[&str] = &["list", "watch"];
 const LIST: &[&str] = &["list"];
 
 const ROLLOUT: &[Need] = &[
-    need(("", "pods", ""), READ, "see what the pods have and what became of a resize"),
-    need(("", "pods", "resize"), &["patch"], "resize running pods; none of the roles view, edit and admin has it"),
+    need(("", "pods", ""), READ, "read pod resources and resize status"),
+    need(("", "pods", "resize"), &["patch"], "resize running pods; the view, edit and admin roles do not include it"),
     need(("apps", "deployments", ""), &["get"], "find the pods of a Deployment"),
     need(("apps", "statefulsets", ""), &["get"], "find the pods of a StatefulSet"),
     need(("apps", "daemonsets", ""), &["get"], "find the pods of a DaemonSet"),
-    need(("apps", "replicasets", ""), &["get", "list"], "tell the pods of the current template from older ones"),
+    need(("apps", "replicasets", ""), &["get", "list"], "identify the pods of the current template"),
     optional(need(("batch", "jobs", ""), &["get"], "find the pods of a Job")),
-    need(("", "configmaps", ""), &["get", "list", "create", "update", "patch"], "keep the record; read heap settings"),
+    need(
+        ("", "configmaps", ""),
+        &["get", "list", "create", "update", "patch"],
+        "store the record and read heap settings",
+    ),
     optional(need((ARGO, "rollouts", ""), &["get"], "find the pods of a Rollout of Argo Rollouts")),
-    need(("coordination.k8s.io", "leases", ""), &["get", "create", "update", "patch"], "keep two runs apart"),
+    need(("coordination.k8s.io", "leases", ""), &["get", "create", "update", "patch"], "prevent concurrent runs"),
     optional(need(
         ("policy", "poddisruptionbudgets", ""),
         LIST,
-        "keep budgets: without it no pod is resized whose containers restart",
+        "respect PDBs; without it, resizes that restart containers are refused",
     )),
     optional(need(
         ("autoscaling", "horizontalpodautoscalers", ""),
         LIST,
-        "notice an autoscaler that works on the same resource",
+        "detect an HPA that scales on the same resource",
     )),
     optional(need(
         ("autoscaling.k8s.io", "verticalpodautoscalers", ""),
         LIST,
-        "notice an autoscaler that changes the same pods",
+        "detect a VPA that changes the same pods",
     )),
-    optional(need(("", "limitranges", ""), LIST, "fit the values of an autoscaler into them, as it does itself")),
-    optional(need(
-        ("apps", "controllerrevisions", ""),
-        LIST,
-        "tell the pods of a DaemonSet's current template from older ones",
-    )),
-    optional(need(("", "resourcequotas", ""), LIST, "tell whether a quota has room for all pods")),
-    optional(need(("apps", "deployments", ""), FOLLOW, "see many workloads of a namespace at once")),
-    optional(need(("apps", "replicasets", ""), &["watch"], "see many workloads of a namespace at once")),
-    optional(need(("", "configmaps", ""), &["watch"], "see many workloads of a namespace at once")),
-    optional(cluster_wide(need(("", "nodes", ""), &["get"], "tell whether a target fits the pod's node"))),
-    optional(cluster_wide(need(("", "pods", ""), LIST, "tell how full a node is, and who would have to leave it"))),
-    optional(cluster_wide(need(("", "events", ""), LIST, "notice pods that had to leave for a larger one"))),
-    optional(cluster_wide(need(("", "nodes", ""), FOLLOW, "see the nodes of many workloads at once"))),
-    optional(cluster_wide(need(
-        ("", "pods", ""),
-        &["watch"],
-        "see the pods of all namespaces once for many workloads",
-    ))),
-    optional(cluster_wide(need(
-        ("", "events", ""),
-        &["watch"],
-        "notice pods that had to leave, once for many workloads",
-    ))),
+    optional(need(("", "limitranges", ""), LIST, "fit a VPA recommendation to the namespace's limits")),
+    optional(need(("apps", "controllerrevisions", ""), LIST, "identify the pods of a DaemonSet's current template")),
+    optional(need(("", "resourcequotas", ""), LIST, "check that quotas allow resizing all pods")),
+    optional(need(("apps", "deployments", ""), FOLLOW, "share one watch across a fleet")),
+    optional(need(("apps", "replicasets", ""), &["watch"], "share one watch across a fleet")),
+    optional(need(("", "configmaps", ""), &["watch"], "share one watch across a fleet")),
+    optional(cluster_wide(need(("", "nodes", ""), &["get"], "check that the target fits the pod's node"))),
+    optional(cluster_wide(need(("", "pods", ""), LIST, "compute free node capacity and predict preemptions"))),
+    optional(cluster_wide(need(("", "events", ""), LIST, "detect pods preempted by a resize"))),
+    optional(cluster_wide(need(("", "nodes", ""), FOLLOW, "share one node watch across a fleet"))),
+    optional(cluster_wide(need(("", "pods", ""), &["watch"], "share one cluster-wide pod watch across a fleet"))),
+    optional(cluster_wide(need(("", "events", ""), &["watch"], "share one preemption event watch across a fleet"))),
     optional(cluster_wide(need(
         (ADMISSION, "mutatingadmissionpolicies", ""),
         &["get"],
-        "notice values of an earlier run that wait for the next template",
+        "detect a pending persistence policy from an earlier run",
     ))),
     optional(cluster_wide(need(
         (ADMISSION, "mutatingadmissionpolicies", ""),
         LIST,
-        "name the policy that changes a resize on its way",
+        "name the policy that mutates a resize",
     ))),
     optional(cluster_wide(need(
         (ADMISSION, "mutatingadmissionpolicybindings", ""),
         LIST,
-        "see once for many workloads that no values wait for their templates",
+        "check a whole fleet for pending persistence policies",
     ))),
     optional(cluster_wide(need(
         (ADMISSION, "mutatingwebhookconfigurations", ""),
         LIST,
-        "name the webhook that changes a resize on its way",
+        "name the webhook that mutates a resize",
     ))),
 ];
 
 const ANALYZE: &[Need] = &[
     optional(cluster_wide(need(("", "services", ""), LIST, "suggest a Prometheus"))),
     need(("", "services", ""), &["get"], "find the pods behind the Service of Prometheus, for a port-forward"),
-    need(("", "services", "proxy"), &["create"], "ask a Prometheus through the API server"),
+    need(("", "services", "proxy"), &["create"], "query Prometheus through the API server"),
     need(("", "pods", ""), LIST, "find a pod of Prometheus for a port-forward"),
-    need(("", "pods", "portforward"), &["create", "get"], "ask a Prometheus through a port-forward"),
+    need(("", "pods", "portforward"), &["create", "get"], "query Prometheus through a port-forward"),
 ];
 
 const EVICT: &[Need] = &[
-    need(("", "pods", ""), READ, "see the pods leave"),
+    need(("", "pods", ""), READ, "watch evicted pods terminate"),
     need(("", "pods", "eviction"), &["create"], "evict pods"),
-    optional(need(("policy", "poddisruptionbudgets", ""), &["get", "list"], "name the budget that blocks")),
-    optional(need(("apps", "deployments", ""), &["get"], "tell how many pods there should be")),
-    optional(need(("apps", "replicasets", ""), &["get", "list"], "tell how many pods there should be")),
-    optional(need(("apps", "statefulsets", ""), &["get"], "tell how many pods there should be")),
-    optional(need(("apps", "daemonsets", ""), &["get"], "tell how many pods there should be")),
-    optional(need(("batch", "jobs", ""), &["get"], "tell whether a Job ends as failed without its pod")),
+    optional(need(("policy", "poddisruptionbudgets", ""), &["get", "list"], "name the PDB that blocks an eviction")),
+    optional(need(("apps", "deployments", ""), &["get"], "read the desired replica count")),
+    optional(need(("apps", "replicasets", ""), &["get", "list"], "read the desired replica count")),
+    optional(need(("apps", "statefulsets", ""), &["get"], "read the desired replica count")),
+    optional(need(("apps", "daemonsets", ""), &["get"], "read the desired replica count")),
+    optional(need(("batch", "jobs", ""), &["get"], "check whether an eviction would fail a Job")),
     optional(need(
         ("lifecycle.k8s.io", "evictionrequests", ""),
         &["get", "list", "watch", "create", "patch", "delete"],
-        "ask responders for a graceful eviction",
+        "request a graceful eviction",
     )),
     optional(need(("lifecycle.k8s.io", "evictions", ""), READ, "follow a graceful eviction")),
     optional(need(
         ("lifecycle.k8s.io", "evictions", ""),
         &["create", "patch"],
-        "drive a graceful eviction where no controller does",
+        "drive a graceful eviction if no controller does",
     )),
-    optional(need(("lifecycle.k8s.io", "evictions", "status"), &["patch"], "answer as a responder, or drive")),
+    optional(need(
+        ("lifecycle.k8s.io", "evictions", "status"),
+        &["patch"],
+        "report as a responder, or drive an eviction",
+    )),
     optional(need(("lifecycle.k8s.io", "evictionrequests", "status"), &["patch"], "drive a graceful eviction")),
 ];
 
@@ -216,29 +212,41 @@ const ARGO: &str = "argoproj.io";
 const ADMISSION: &str = "admissionregistration.k8s.io";
 
 const PERSIST: &[Need] = &[
-    cluster_wide(need((ADMISSION, "mutatingadmissionpolicies", ""), AUTHOR, "put the values into the next template")),
+    cluster_wide(need(
+        (ADMISSION, "mutatingadmissionpolicies", ""),
+        AUTHOR,
+        "apply the values at the next template change",
+    )),
     cluster_wide(need(
         (ADMISSION, "mutatingadmissionpolicybindings", ""),
         AUTHOR,
-        "put the values into the next template",
+        "apply the values at the next template change",
     )),
-    optional(cluster_wide(need((ADMISSION, "validatingadmissionpolicies", ""), AUTHOR, "warn at kubectl time"))),
-    optional(cluster_wide(need((ADMISSION, "validatingadmissionpolicybindings", ""), AUTHOR, "warn at kubectl time"))),
-    optional(need(("", "pods", ""), &["create"], "prove with a dry run that new pods get the values")),
-    need(("apps", "deployments", ""), &["patch"], "prove with a dry run that the policy of a Deployment works"),
-    need(("apps", "statefulsets", ""), &["patch"], "prove with a dry run that the policy of a StatefulSet works"),
-    need(("apps", "daemonsets", ""), &["patch"], "prove with a dry run that the policy of a DaemonSet works"),
+    optional(cluster_wide(need(
+        (ADMISSION, "validatingadmissionpolicies", ""),
+        AUTHOR,
+        "warn users who change the workload with kubectl",
+    ))),
+    optional(cluster_wide(need(
+        (ADMISSION, "validatingadmissionpolicybindings", ""),
+        AUTHOR,
+        "warn users who change the workload with kubectl",
+    ))),
+    optional(need(("", "pods", ""), &["create"], "verify with a dry run that new pods get the values")),
+    need(("apps", "deployments", ""), &["patch"], "verify with a dry run that the policy of a Deployment works"),
+    need(("apps", "statefulsets", ""), &["patch"], "verify with a dry run that the policy of a StatefulSet works"),
+    need(("apps", "daemonsets", ""), &["patch"], "verify with a dry run that the policy of a DaemonSet works"),
 ];
 
 const ADOPT: &[Need] = &[
-    need(("apps", "deployments", ""), &["patch"], "put the values into the template of a Deployment"),
+    need(("apps", "deployments", ""), &["patch"], "write the values to the template of a Deployment"),
     need(("apps", "replicasets", ""), &["patch", "delete"], "keep the pods of a Deployment while its template changes"),
-    need(("apps", "statefulsets", ""), &["patch"], "put the values into the template of a StatefulSet"),
-    need(("apps", "daemonsets", ""), &["patch"], "put the values into the template of a DaemonSet"),
+    need(("apps", "statefulsets", ""), &["patch"], "write the values to the template of a StatefulSet"),
+    need(("apps", "daemonsets", ""), &["patch"], "write the values to the template of a DaemonSet"),
     optional(need(
         (ARGO, "rollouts", ""),
         &["patch"],
-        "put the values into the template of a Rollout of Argo Rollouts",
+        "write the values to the template of a Rollout of Argo Rollouts",
     )),
     need(("apps", "controllerrevisions", ""), LIST, "find the new template of a DaemonSet"),
     need(("", "pods", ""), &["patch"], "keep the pods of a StatefulSet or DaemonSet while its template changes"),
@@ -289,10 +297,10 @@ pub async fn missing_rights(client: &kube::Client, namespace: &str, rights: &[Ri
         let reviews = reviews.clone();
         async move {
             let answer = reviews.create(&PostParams::default(), &question(&right, namespace)).await;
-            let answer = answer.map_err(|error| Failure::new(format!("ask for the right to {right}"), &error))?;
+            let answer = answer.map_err(|error| Failure::new(format!("check the permission to {right}"), &error))?;
             let Some(status) = answer.status else {
-                let operation = format!("ask for the right to {right}");
-                return Err(Failure { operation, reason: "the API server's answer has no verdict".to_owned() });
+                let operation = format!("check the permission to {right}");
+                return Err(Failure { operation, reason: "the access review has no status".to_owned() });
             };
             Ok((!status.allowed).then_some(right))
         }
@@ -319,7 +327,7 @@ fn question(right: &Right, namespace: &str) -> SelfSubjectAccessReview {
 pub async fn user_name(client: &kube::Client) -> Result<String, Failure> {
     let reviews: Api<SelfSubjectReview> = Api::all(client.clone());
     let answer = reviews.create(&PostParams::default(), &SelfSubjectReview::default()).await;
-    let answer = answer.map_err(|error| Failure::new("ask the server who we are", &error))?;
+    let answer = answer.map_err(|error| Failure::new("determine the current user", &error))?;
     let info = answer.status.and_then(|status| status.user_info);
     Ok(info.and_then(|info| info.username).unwrap_or_else(|| "system:anonymous".to_owned()))
 }
@@ -349,15 +357,15 @@ pub fn reference_yaml() -> String {
     let rollout = rights_for(Purpose::Rollout);
     let (inside, outside): (Vec<Right>, Vec<Right>) = rollout.into_iter().partition(|right| right.namespaced);
     let mut text = String::from(
-        "# The rights kubectl-kapr can use, generated from the list in the code (`kubectl kapr check` asks for the same).\n\
+        "# The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.\n\
          # Bind kapr-rollout in each namespace where pods are resized:\n\
          #   kubectl create rolebinding kapr-rollout --clusterrole=kapr-rollout --user=NAME -n NAMESPACE\n\
-         # kapr-cluster (one ClusterRoleBinding) lets plans tell whether a target fits its node, and runs notice values that wait\n\
-         # for the next template.\n\
-         # kapr-analyze is for the namespace of a Prometheus that is asked through the API server; a Prometheus that is\n\
-         # reached by its address needs none of it.\n\
+         # kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, and lets runs detect pending persistence\n\
+         # policies.\n\
+         # Bind kapr-analyze in the namespace of a Prometheus that is queried through the API server. A Prometheus that is\n\
+         # queried by URL does not need it.\n\
          # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the\n\
-         # cluster at admission. Bind them only to those who may.\n\
+         # cluster at admission. Bind them only to trusted users.\n\
          # kapr-adopt can change every workload of its namespace, as the role edit can.\n\
          # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n",
     );

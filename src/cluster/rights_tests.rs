@@ -98,5 +98,5 @@ fn a_service_account_is_a_subject_of_its_own_kind() {
 #[test]
 fn rbac_yaml_is_up_to_date() {
     let document = include_str!("../../docs/rbac.yaml");
-    assert_eq!(document, reference_yaml(), "write docs/rbac.yaml anew with `kubectl-kapr reference`");
+    assert_eq!(document, reference_yaml(), "regenerate docs/rbac.yaml with `kubectl-kapr reference`");
 }

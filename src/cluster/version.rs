@@ -72,21 +72,21 @@ pub async fn server_version(client: &kube::Client) -> Result<ServerVersion, Fail
     let info = client.apiserver_version().await.map_err(|error| Failure::new(ASK, &error))?;
     ServerVersion::parse(&info.major, &info.minor, &info.git_version).ok_or_else(|| Failure {
         operation: ASK.to_owned(),
-        reason: "the answer is no version of Kubernetes: is this the address of an API server?".to_owned(),
+        reason: "the response is not a Kubernetes version: is this the address of an API server?".to_owned(),
     })
 }
 
 /// Whether the server serves `pods/resize`. A feature gate can disable it in any version.
 pub async fn serves_resize(client: &kube::Client) -> Result<bool, Failure> {
     let list = client.list_core_api_resources("v1").await;
-    let list = list.map_err(|error| Failure::new("read which resources the server offers", &error))?;
+    let list = list.map_err(|error| Failure::new("discover API resources", &error))?;
     Ok(list.resources.iter().any(|resource| resource.name == "pods/resize"))
 }
 
 /// The served versions of an API group, preferred version first. Empty if the group is not served.
 pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<String>, Failure> {
     let list = client.list_api_groups().await;
-    let list = list.map_err(|error| Failure::new("read which API groups the server offers", &error))?;
+    let list = list.map_err(|error| Failure::new("discover API groups", &error))?;
     let Some(found) = list.groups.into_iter().find(|each| each.name == group) else { return Ok(Vec::new()) };
     let preferred = found.preferred_version.map(|version| version.version);
     let others = found.versions.into_iter().map(|version| version.version);

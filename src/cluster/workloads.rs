@@ -85,7 +85,7 @@ pub async fn autoscaler(client: &Client, namespace: &str, name: &str) -> Result<
     let list = list.map_err(|error| match error {
         kube::Error::Api(status) if status.code == 404 => ClusterError::Unknown {
             operation: format!("cannot read VerticalPodAutoscaler {name}"),
-            reason: "this cluster does not know the kind".to_owned(),
+            reason: "the CRD is not installed in this cluster".to_owned(),
         },
         error => ClusterError::of(format!("cannot read VerticalPodAutoscaler {name}"), &error),
     })?;

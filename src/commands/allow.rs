@@ -55,12 +55,14 @@ pub async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
         return choices(session, &reference).await;
     }
     let Some((prefix, workload)) = args.words.split_last() else {
-        return Err(CommandError::usage("name a workload and a revision"));
+        return Err(CommandError::usage("specify a workload and a revision"));
     };
     let reference = parse(workload, &session.connection.namespace)?;
     if prefix.len() < 4 || prefix.len() > 64 || !prefix.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(CommandError::usage(format!("{prefix:?} is no revision: write at least its first 4 hex digits"))
-            .hint(format!("kubectl kapr denied {reference} -n {}", reference.namespace)));
+        return Err(CommandError::usage(format!(
+            "{prefix:?} is not a revision: specify at least its first 4 hex digits"
+        ))
+        .hint(format!("kubectl kapr denied {reference} -n {}", reference.namespace)));
     }
     let workload = session.workload(&reference).await?;
     let mut allowed = String::new();
@@ -83,7 +85,7 @@ async fn choices(session: &Session, reference: &WorkloadRef) -> CommandResult {
     };
     print(&history_view::denied_table(&record, false, columns(), session.clock.now()))?;
     let shown = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
-    tell(&format!("\nname the one to try again: kubectl kapr allow {reference} {shown} -n {}\n", reference.namespace));
+    tell(&format!("\nto allow one: kubectl kapr allow {reference} {shown} -n {}\n", reference.namespace));
     Ok(Exit::Usage)
 }
 
@@ -99,14 +101,14 @@ fn chosen(record: &Record, prefix: &str, workload: &WorkloadRef) -> CommandResul
         [one] => Ok((*one).clone()),
         [] if denied.is_empty() => Err(CommandError::refused(format!("no revision is denied on {workload}"))),
         [] => Err(CommandError::refused(format!(
-            "revision {prefix} is not denied on {workload}; denied are {}",
+            "revision {prefix} is not denied on {workload}; denied revisions: {}",
             list(&denied.iter().collect::<Vec<_>>(), false)
         ))),
         several => {
             // If the short forms are identical, print the full revisions.
             let all = prefix.len() >= crate::core::revision::SHORT;
             Err(CommandError::refused(format!(
-                "{prefix} is the beginning of several denied revisions of {workload}: {}",
+                "{prefix} matches several denied revisions of {workload}: {}",
                 list(several, all)
             )))
         }
@@ -142,8 +144,8 @@ mod tests {
     #[case(&["abcd1", "abce1"], "abcd", "abcd100000")]
     #[case(&["abcd1", "abce1"], "ABCE1", "abce100000")]
     #[case(&["abcd1", "abcd2"], "abcd",
-        "abcd is the beginning of several denied revisions of deployment/web: abcd100000, abcd200000 (exit 7)")]
-    #[case(&["abcd1"], "ffff", "revision ffff is not denied on deployment/web; denied are abcd100000 (exit 7)")]
+        "abcd matches several denied revisions of deployment/web: abcd100000, abcd200000 (exit 7)")]
+    #[case(&["abcd1"], "ffff", "revision ffff is not denied on deployment/web; denied revisions: abcd100000 (exit 7)")]
     #[case(&[], "ffff", "no revision is denied on deployment/web (exit 7)")]
     fn resolves_a_revision_prefix(#[case] denied: &[&str], #[case] prefix: &str, #[case] want: &str) {
         let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };

@@ -184,8 +184,8 @@ async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>)
             checks.extend(namespace_check(connection).await);
             checks.push(resize_check(serves_resize(&connection.read).await));
             if !version.supports_persistence() {
-                let hint = "it needs Kubernetes 1.36; until then use the output of kubectl kapr export";
-                checks.push(Check::warn("server-persistence", "--persist is not possible on this version", hint));
+                let hint = "it requires Kubernetes 1.36; on older versions, use the output of kubectl kapr export";
+                checks.push(Check::warn("server-persistence", "--persist is not supported on this version", hint));
             }
             Some(version)
         }
@@ -201,13 +201,15 @@ fn reached(connection: &Connection) -> String {
 fn resize_check(served: Result<bool, Failure>) -> Check {
     const ID: &str = "resize-served";
     match served {
-        Ok(true) => Check::pass(ID, "the server offers pods/resize"),
+        Ok(true) => Check::pass(ID, "the server supports pods/resize"),
         Ok(false) => Check::fail(
             ID,
-            "the server does not offer pods/resize",
+            "the server does not support pods/resize",
             "the feature gate InPlacePodVerticalScaling must be on in the API server and on the nodes",
         ),
-        Err(failure) => Check::warn(ID, failure.to_string(), "without discovery the first resize will tell"),
+        Err(failure) => {
+            Check::warn(ID, failure.to_string(), "without discovery, this is not known until the first resize")
+        }
     }
 }
 
@@ -232,7 +234,7 @@ fn skew_check(skew: SignedDuration) -> Check {
     }
     let side = if skew.is_negative() { "ahead of" } else { "behind" };
     let text = format!("the clock of this machine is {seconds} s {side} the server's");
-    Check::warn(ID, text, "set it (NTP); until then kapr adds the difference to every settle gate")
+    Check::warn(ID, text, "synchronize it (NTP); until then kapr adds the skew to every settle time")
 }
 
 /// Finds plugins that shadow a subcommand: for `kubectl kapr rollout`, kubectl tries `kubectl-kapr-rollout` first.
@@ -264,10 +266,10 @@ fn is_executable(path: &Path) -> bool {
 fn shadow_check(found: &BTreeSet<PathBuf>) -> Check {
     const ID: &str = "plugin-shadowed";
     if found.is_empty() {
-        return Check::pass(ID, "no other plugin takes our subcommands");
+        return Check::pass(ID, "no other plugin shadows a kapr subcommand");
     }
     let files: Vec<String> = found.iter().map(|path| path.display().to_string()).collect();
-    let text = format!("kubectl runs {} instead of our subcommand of that name", files.join(", "));
+    let text = format!("kubectl runs {} instead of the kapr subcommand of that name", files.join(", "));
     Check::warn(ID, text, "remove it from PATH, or put a flag first: kubectl kapr -n NAMESPACE ...")
 }
 
@@ -285,14 +287,14 @@ fn write_table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     if let Some(grant) = &report.grant {
         writeln!(
             out,
-            "To grant what a rollout lacks, an administrator applies this (`kubectl kapr check --grant` prints only it):\n"
+            "An administrator can grant the missing permissions with these manifests (`kubectl kapr check --grant`):\n"
         )?;
         for line in grant.lines() {
             writeln!(out, "{}", clean(line))?;
         }
         writeln!(out)?;
     }
-    let verdict = if report.success { "A rollout would be let through." } else { "A rollout would be refused." };
+    let verdict = if report.success { "A rollout would be allowed." } else { "A rollout would be refused." };
     writeln!(out, "{verdict}")
 }
 

@@ -32,7 +32,7 @@ pub async fn metrics_group(connection: &Connection, flags: &PrometheusFlags) -> 
 /// Checks a Prometheus with the same queries as a rollout.
 async fn answers(connection: &Connection, source: &PrometheusSource) -> Vec<Check> {
     const ID: &str = "prometheus-answers";
-    let hint = "an analysis needs it; a rollout without --analyze does not";
+    let hint = "only a rollout with --analyze requires it";
     let server = match connect(source, connection, &connection.namespace) {
         Ok(server) => server,
         Err(error) => return vec![Check::warn(ID, clean(&error.to_string()).into_owned(), hint)],
@@ -46,8 +46,8 @@ async fn answers(connection: &Connection, source: &PrometheusSource) -> Vec<Chec
     let now = clock.now();
     let skew = skew(told, before, now);
     let clocks = if skew > TOLERATED_SKEW {
-        let text = format!("{source} answers, but its clock is {}s away from this machine's", skew.as_secs());
-        let hint = "set the clocks right: the settle gate grows by the difference";
+        let text = format!("{source} answers, but its clock differs from this machine's by {}s", skew.as_secs());
+        let hint = "synchronize the clocks: the skew is added to the settle time";
         Check::warn(ID, clean(&text).into_owned(), hint)
     } else {
         Check::pass(ID, clean(&format!("{source} answers")).into_owned())
@@ -67,7 +67,7 @@ async fn knows(connection: &Connection, server: &Prometheus, source: &Prometheus
         let answer = match server.ask_all(&evaluator.queries(&selector), now).await {
             Ok(answer) => answer,
             Err(error) => {
-                let hint = "a rollout with --analyze asks the same and would be refused";
+                let hint = "a rollout with --analyze runs the same query and would be refused";
                 return Check::warn(ID, clean(&error.to_string()).into_owned(), hint);
             }
         };
@@ -79,8 +79,7 @@ async fn knows(connection: &Connection, server: &Prometheus, source: &Prometheus
     }
     if with.is_empty() {
         let text = format!("it has no metrics of pods in namespace {namespace} for {}", without.join(", "));
-        let hint =
-            "are they kept, is it this cluster's server, and what are the labels called (--prometheus-label-names)?";
+        let hint = "check that it scrapes this cluster and keeps these metrics, and check --prometheus-label-names";
         return Check::warn(ID, clean(&text).into_owned(), hint);
     }
     let lacks = if without.is_empty() { String::new() } else { format!(", none for {}", without.join(", ")) };
@@ -90,13 +89,13 @@ async fn knows(connection: &Connection, server: &Prometheus, source: &Prometheus
 
 async fn found(connection: &Connection) -> Check {
     const ID: &str = "prometheus-named";
-    let hint = "name one with --prometheus-url or --prometheus-service for rollout --analyze";
+    let hint = "for rollout --analyze, pass --prometheus-url or --prometheus-service";
     match discover(connection).await {
         Ok(found) if !found.is_empty() => {
             let list = found.iter().take(3).map(|one| one.service.to_string()).collect::<Vec<_>>().join(", ");
-            Check::pass(ID, format!("an analysis could ask --prometheus-service {}", clean(&list)))
+            Check::pass(ID, format!("--analyze can use --prometheus-service {}", clean(&list)))
         }
-        Ok(_) => Check::warn(ID, "no Service looks like a Prometheus: an analysis has to be told where it is", hint),
-        Err(_) => Check::warn(ID, "Services of all namespaces may not be listed to find a Prometheus", hint),
+        Ok(_) => Check::warn(ID, "no Prometheus Service was found", hint),
+        Err(_) => Check::warn(ID, "cannot list Services in all namespaces to find Prometheus", hint),
     }
 }

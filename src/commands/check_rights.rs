@@ -19,7 +19,7 @@ pub(super) async fn namespace_check(connection: &Connection) -> Option<Check> {
             let Objection { sentence, hints, .. } = no_namespace(namespace);
             Some(Check::fail(ID, sentence, hints.concat()))
         }
-        Err(failure) => Some(Check::warn(ID, failure.to_string(), "it is not known whether it exists")),
+        Err(failure) => Some(Check::warn(ID, failure.to_string(), "cannot verify that the namespace exists")),
     }
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn rights_group(
             }
             Err(failure) => {
                 let id = format!("rights-{}", purpose_name(purpose));
-                let hint = "the first call that needs the right will tell";
+                let hint = "a missing permission will fail the first request that needs it";
                 checks.push(Check::warn(id, failure.to_string(), hint));
             }
         }
@@ -85,20 +85,19 @@ fn purpose_checks(purpose: Purpose, lacking: &[Right], namespace: &str) -> Vec<C
     let id = format!("rights-{name}");
     let required: Vec<Right> = lacking.iter().copied().filter(|right| right.required).collect();
     if purpose == Purpose::Rollout {
-        let all = format!("every right that a rollout in namespace {namespace} needs");
+        let all = format!("every permission that a rollout in namespace {namespace} needs");
         let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, all)).into_iter().collect();
         checks.extend(by_resource(lacking).into_iter().map(|(text, right)| missing_check(&text, right)));
         return checks;
     }
-    let hint =
-        format!("if you want to {name}: `kubectl kapr check -n {namespace} --grant={name}` prints what grants it");
+    let hint = format!("`kubectl kapr check -n {namespace} --grant={name}` prints the RBAC manifests");
     let named = |rights: &[Right]| by_resource(rights).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ");
     if !required.is_empty() {
-        let text = format!("you may not {name} in namespace {namespace}: no right to {}", named(&required));
+        let text = format!("you may not {name} in namespace {namespace}: no permission to {}", named(&required));
         vec![Check::warn(id, text, hint)]
     } else if !lacking.is_empty() {
         let text = format!(
-            "you may {name} in namespace {namespace}, but not with everything it offers: no right to {}",
+            "you may {name} in namespace {namespace}, but with limitations: no permission to {}",
             named(lacking)
         );
         vec![Check::warn(id, text, hint)]
@@ -109,7 +108,7 @@ fn purpose_checks(purpose: Purpose, lacking: &[Right], namespace: &str) -> Vec<C
 
 fn missing_check(text: &str, right: Right) -> Check {
     let resource = right.resource_path().replace('/', "-");
-    let text = format!("no right to {text}");
+    let text = format!("no permission to {text}");
     let hint = format!("needed to {}", right.why);
     if right.required {
         Check::fail(format!("right-{resource}"), text, hint)
@@ -156,7 +155,7 @@ mod tests {
                 ("right-pods-optional", Status::Warn)
             ]
         );
-        assert_eq!(checks[0].text, "no right to get, watch pods");
+        assert_eq!(checks[0].text, "no permission to get, watch pods");
         assert!(checks.iter().all(|check| check.hint.is_some()));
     }
 
@@ -178,8 +177,8 @@ mod tests {
         let checks = purpose_checks(Purpose::Evict, &lacking, "shop");
         assert_eq!(
             checks[0].text,
-            "you may evict in namespace shop, but not with everything it offers: \
-             no right to get evictions.lifecycle.k8s.io; patch evictions.lifecycle.k8s.io/status"
+            "you may evict in namespace shop, but with limitations: \
+             no permission to get evictions.lifecycle.k8s.io; patch evictions.lifecycle.k8s.io/status"
         );
         assert!(checks[0].hint.as_ref().unwrap().contains("kubectl kapr check -n shop --grant=evict"));
     }

@@ -51,9 +51,9 @@ pub enum CompletionAction {
 /// Why completion could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum CompletionError {
-    #[error("kubectl-kapr is not on PATH, so there is no folder in which kubectl would find kubectl_complete-kapr")]
+    #[error("kubectl-kapr is not on PATH, so kubectl would not find kubectl_complete-kapr next to it")]
     NotOnPath,
-    #[error("{} was not written by kapr and is left alone", path.display())]
+    #[error("{} was not written by kapr; refusing to change it", path.display())]
     Foreign { path: PathBuf },
     #[error("kubectl cannot run a shell script as a completion on Windows; use kubectl kapr completion powershell")]
     Windows,
@@ -95,7 +95,7 @@ fn script(shell: &str, out: &mut dyn Write) -> Result<(), CompletionError> {
 /// The registration script for bash, zsh, fish or powershell. It calls the binary for each completion.
 pub fn registration(shell: &str) -> io::Result<String> {
     let mut text = Vec::new();
-    let shell = SHELLS.completer(shell).expect("the four shells are there");
+    let shell = SHELLS.completer(shell).expect("the shell is supported");
     shell.write_registration(VARIABLE, BINARY, BINARY, BINARY, &mut text)?;
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
@@ -122,7 +122,7 @@ fn write_shim(folder: &Path) -> Result<String, CompletionError> {
 fn remove_shim(folder: &Path) -> Result<String, CompletionError> {
     let path = folder.join(SHIM);
     if !is_ours(&path)? {
-        return Ok(format!("{} is not there", path.display()));
+        return Ok(format!("{} does not exist", path.display()));
     }
     let failed = |source| CompletionError::File { verb: "remove", path: path.clone(), source };
     std::fs::remove_file(&path).map_err(failed)?;
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o755);
         remove_shim(dir.path()).unwrap();
         assert!(!path.exists());
-        assert!(remove_shim(dir.path()).unwrap().ends_with("is not there"));
+        assert!(remove_shim(dir.path()).unwrap().ends_with("does not exist"));
     }
 
     #[test]

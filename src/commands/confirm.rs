@@ -21,16 +21,16 @@ pub fn confirm(what: &str, yes: bool) -> CommandResult<bool> {
         return Ok(true);
     }
     if !can_prompt() {
-        return Err(CommandError::usage(format!("nobody can be asked here and --yes was not given: {what}"))
-            .hint("add --yes to go on without a question"));
+        return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {what}"))
+            .hint("pass --yes to skip the confirmation"));
     }
     super::progress::clear();
-    say(&format!("{}\nGo on? [y/N] ", crate::render::text::clean(what)));
+    say(&format!("{}\nContinue? [y/N] ", crate::render::text::clean(what)));
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     let agrees = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
     if !agrees {
-        tell("nothing was changed for this\n");
+        tell("cancelled; this request changed nothing\n");
     }
     Ok(agrees)
 }
@@ -51,10 +51,10 @@ pub fn expect_named(agreed: &Agreed, holder: Option<&str>, workload: &WorkloadRe
     match holder.filter(|holder| !agreed.covers(holder)) {
         None => Ok(()),
         Some(holder) => {
-            let sentence = format!("{workload} is held by {} by now, whom the question did not name", readable(holder));
+            let sentence = format!("{workload} is now held by {}, which the prompt did not mention", readable(holder));
             Err(CommandError::say(Exit::HeldByAnother, sentence)
                 .hint(format!("to follow it: {}", command("status -w", workload)))
-                .hint("to stop it and take over: the same command again"))
+                .hint("to stop it and take over: rerun the command"))
         }
     }
 }
@@ -64,7 +64,7 @@ fn at_work(lease: &LeaseView, now: Timestamp) -> Option<String> {
     let who = readable(lease.holder.as_deref()?);
     let since = lease.since().map(|since| format!(" since {since}")).unwrap_or_default();
     Some(match lease.last_heard(now) {
-        None => format!("It is held by {who}{since}, who is asked to stop first."),
+        None => format!("It is held by {who}{since}, which will be asked to stop first."),
         Some(heard) => format!("It is held by {who}, {heard}."),
     })
 }
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(at_work(&lease(None), at("08:10:20")), None);
         assert_eq!(
             at_work(&lease(Some("ann@desk:4711:0f1e")), at("08:10:20")).unwrap(),
-            "It is held by ann@desk (pid 4711) since 2026-12-01 08:00:00Z, who is asked to stop first."
+            "It is held by ann@desk (pid 4711) since 2026-12-01 08:00:00Z, which will be asked to stop first."
         );
         assert_eq!(
             at_work(&lease(Some("ann@desk:4711:0f1e")), at("11:10:00")).unwrap(),

@@ -51,7 +51,7 @@ pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     let Some(script) = args.scenario.script() else { return demo_evict::run(output).await };
     let stage = Stage::build(&script, args.scenario).await?;
     say(&format!(
-        "\n{}\n\nOn a real cluster you would type:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
+        "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
         script.intro,
         script.values,
         match args.scenario {
@@ -92,14 +92,14 @@ pub(super) fn ended(what: &str, epilogue: &str, exit: Exit, expected: Exit) -> C
     let scenarios = Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let scenarios = scenarios.map(|value| value.get_name().to_owned()).collect::<Vec<_>>().join(", ");
     say(&format!(
-        "\n{epilogue}\nThe exit code of `{what}` was {}. This cluster is gone now: the commands above are for one of your own, or for that of \
-         `kubectl kapr sandbox`, which lasts. More to see, with --scenario NAME:\n{scenarios}.\n",
+        "\n{epilogue}\nThe exit code of `{what}` was {}. The embedded cluster has shut down. Try the commands above on your own cluster, or on \
+         `kubectl kapr sandbox`. Other scenarios (--scenario NAME):\n{scenarios}.\n",
         exit.code()
     ));
     if exit == expected {
         return Ok(Exit::Done);
     }
-    let sentence = format!("the {what} ended with {}, not with {}", exit.code(), expected.code());
+    let sentence = format!("the {what} exited with {}, expected {}", exit.code(), expected.code());
     Err(CommandError::say(Exit::Unexpected, sentence))
 }
 
@@ -187,7 +187,7 @@ impl Stage {
     /// Waits for one lookback window of samples, which the analysis needs as its baseline.
     async fn gather_metrics(&self) {
         let wait = LOOKBACK + COLLECTION_LAG;
-        say(&format!("The embedded Prometheus gathers metrics of the pods for {}s first.\n\n", wait.as_secs()));
+        say(&format!("The embedded Prometheus collects pod metrics for {}s first.\n\n", wait.as_secs()));
         tokio::time::sleep(wait).await;
     }
 
@@ -200,7 +200,7 @@ impl Stage {
 
     /// Applies a manifest with the adopted value, and checks that no pod is replaced.
     async fn apply_again(&self, before: &BTreeSet<String>) -> CommandResult<()> {
-        say("\nSomebody writes the new value into the manifest now, and applies it:\n\n    \
+        say("\nNow the manifest is updated with the new value and applied:\n\n    \
              kubectl apply -f web.yaml\n\n");
         self.patch(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
         tokio::time::sleep(PAUSE).await;
@@ -223,7 +223,7 @@ impl Stage {
 
     /// Deploys a new image with the old CPU request, as a manifest from Git would.
     async fn deploy(&self) -> CommandResult<()> {
-        say("\nSomebody deploys version 2 now. The manifest still asks for 100m:\n\n    \
+        say("\nNow version 2 is deployed. Its manifest still requests 100m:\n\n    \
              kubectl apply -f web.yaml\n\n");
         self.patch(r#"{"name":"app","image":"example.com/web:2","resources":{"requests":{"cpu":"100m"}}}"#).await?;
         let failed = |what: &str| CommandError::say(Exit::Unexpected, format!("the embedded cluster {what}"));
@@ -233,7 +233,7 @@ impl Stage {
             new == 11 && pods.len() == 11 && view.ready_pods("shop", "web") == 11
         });
         rolled.await.map_err(|_| failed("did not finish the deploy"))?;
-        say("Its 11 pods have been replaced, as with any deploy. This is what they were born with:\n\n");
+        say("Its 11 pods have been replaced, as with any deploy. They were created with these values:\n\n");
         Ok(())
     }
 

@@ -26,8 +26,8 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
     let file = stage.folder().join("report.yaml");
     std::fs::write(&file, report)?;
     say(
-        "\nA recommender says that twelve deployments ask for twice the CPU that they need. One of them crashes with less.\n\n\
-         On a real cluster you would type:\n\n    \
+        "\nA recommender reports that twelve deployments request twice the CPU they need. One of them crashes with less.\n\n\
+         On a real cluster you would run:\n\n    \
          kubectl kapr rollout -f report.yaml --parallel 4 --max-failed 1 \\\n        --steps 50%,100% --pause 1s --min-ready 3s\n\n",
     );
     let session = stage.session(output).await?;
@@ -42,8 +42,8 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
         FleetArgs { parallel: Some(Parallel::Count(4)), max_failed: Some(MaxFailed::Count(1)), ..FleetArgs::default() };
     let args = RolloutArgs { wanted: WantedArgs { source, policy }, fleet, yes: true, ..RolloutArgs::default() };
     let exit = Box::pin(super::rollout::run_in(&args, &Clusters::single(session))).await?;
-    let epilogue = "The one that crashed was rolled back, and its values are denied until somebody allows them. The others went on. The same \
-                    command again would find them done.";
+    let epilogue = "The one that crashed was rolled back, and its values are denied until you allow them. The others continued, and \
+                    rerunning the command would skip them.";
     ended("rollout", epilogue, exit, Exit::DoneExcept)
 }
 

@@ -79,15 +79,15 @@ impl Scenario {
         Some(match self {
             Self::Evict | Self::Fleet => return None,
             Self::Healthy => Script {
-                intro: "A recommender says that the 11 pods ask for too little CPU: 100m should be 250m. \
+                intro: "A recommender reports that the 11 pods request too little CPU: 100m should be 250m. \
                         Their memory limit may grow with it.",
                 values: "app=requests.cpu=250m,limits.memory=256Mi",
-                epilogue: "Every pod was seen at its new values in pod status, none was restarted, and no \
+                epilogue: "Every pod's status shows the new values, no pod was restarted, and no \
                            template was touched.",
                 ..usual
             },
             Self::Infeasible => Script {
-                intro: "A recommendation asks for 64 CPUs, more than any node of this cluster has.",
+                intro: "A recommendation requests 64 CPUs, more than any node of this cluster has.",
                 values: "app=requests.cpu=64",
                 expected: Exit::RolledBack,
                 epilogue: "The revision is on the deny-list of this workload: the same rollout is refused with \
@@ -96,19 +96,19 @@ impl Scenario {
             },
             Self::Deferred => Script {
                 intro: "The only node is nearly full. Another workload will be scaled down while the \
-                        rollout waits for room.",
+                        rollout waits for capacity.",
                 values: "app=requests.cpu=350m",
                 nodes: vec![NodeConfig::new("node-a", "4", "32Gi")],
-                epilogue: "Deferred is not failed: the kubelet keeps the resize until there is room, and the \
+                epilogue: "Deferred is not a failure: the kubelet retries the resize until it fits, and the \
                            run waits as long as --deferred-timeout allows.",
                 ..usual
             },
             Self::Crash => Script {
-                intro: "The application cannot live with the new values: it crashes two seconds after its \
+                intro: "The application cannot tolerate the new values: it crashes two seconds after its \
                         resize.",
                 annotations: "{sandbox.kapr.dev/crash-after-resize: 2s}",
                 expected: Exit::RolledBack,
-                epilogue: "Only the pods of the first step were touched, and each was seen back at its old \
+                epilogue: "Only the pods of the first step were touched, and each was verified to be back at its old \
                            values.",
                 ..usual
             },
@@ -131,19 +131,19 @@ impl Scenario {
     fn kept(self, usual: Script) -> Script {
         if self == Self::Adopt {
             return Script {
-                intro: "The 11 pods shall have 250m of CPU, and so shall every pod that is born later. \
-                        Changing the template would replace all of them. kapr changes it without that.",
+                intro: "The 11 pods need 250m of CPU, and so does every pod created later. \
+                        Changing the template would replace all of them. kapr changes it without replacing any.",
                 epilogue: "Where git, Argo CD, Flux or Helm owns the manifest, `kubectl kapr commit` writes the \
                            values there, and `kubectl kapr adopt … -- COMMAND` keeps the pods while they are \
-                           delivered. `rollback` takes the template back, too.",
+                           delivered. `rollback` also reverts the template.",
                 ..usual
             };
         }
         Script {
-            intro: "The 11 pods shall have 250m of CPU, and so shall every pod that is born later. \
-                    But the manifest in Git says 100m, and nobody wants a rollout just for that.",
-            epilogue: "Nothing was installed: an admission policy of the API server did it. `kubectl kapr \
-                       persist status` explains it, `persist clear` takes it away, and `kubectl kapr export` \
+            intro: "The 11 pods need 250m of CPU, and so does every pod created later. \
+                    But the manifest in Git says 100m, and changing it would replace every pod.",
+            epilogue: "No controller was installed: an admission policy in the API server did this. `kubectl kapr \
+                       persist status` explains it, `persist clear` removes it, and `kubectl kapr export` \
                        prints the values for the manifest in Git.",
             ..usual
         }
@@ -155,21 +155,21 @@ impl Scenario {
         if self == Self::NoData {
             return Script {
                 intro: "The limit is raised, which does no harm. But Prometheus stops scraping the pods \
-                        while the rollout works.",
+                        during the rollout.",
                 values: "app=limits.cpu=500m",
                 expected: Exit::Inconclusive,
-                epilogue: "Missing data is never a pass, and no reason to deny anything: the run is held, and \
-                           a person says `resume`, `resume --skip-analysis` or `rollback`.",
+                epilogue: "Missing data is never a pass, but it does not deny the revision either. The run is held \
+                           until you run `resume`, `resume --skip-analysis` or `rollback`.",
                 ..usual
             };
         }
         Script {
-            intro: "The 11 pods use 200m of CPU each. A recommender says that a limit of 120m is \
+            intro: "The 11 pods use 200m of CPU each. A recommender claims that a limit of 120m is \
                     enough for them. It is not.",
             values: "app=limits.cpu=120m",
             expected: Exit::RolledBack,
             epilogue: "The throttling was above the threshold, far above the pods that were not resized, \
-                       and seen in two windows that do not overlap: that is a Fail. The revision is denied.",
+                       and seen in two non-overlapping windows, so the analysis failed. The revision is denied.",
             ..usual
         }
     }

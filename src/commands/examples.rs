@@ -8,90 +8,90 @@ pub(super) const ROLLOUT: &str = "Examples:
   kubectl kapr rollout deployment/web --set app=requests.cpu=250m \\
       --steps 1,50%,100% --pause 10s
 
-  # What a VerticalPodAutoscaler recommends, judged by CPU throttling
+  # Apply a VerticalPodAutoscaler's recommendation, checking CPU throttling
   kubectl kapr rollout deployment/web --from vpa/web --analyze cpu-throttling \\
       --prometheus-service monitoring/prometheus:9090
 
-  # From a file, in a pipeline, with a line of JSON for each event
+  # From a file, in a pipeline, with one JSON event per line
   kubectl kapr rollout -f web.yaml --yes -o json";
 
 pub(super) const PLAN: &str = "Examples:
-  # The verdict for each pod, the steps, and what could not be undone
+  # Show each pod's verdict, the steps, and any irreversible changes
   kubectl kapr plan deployment/web -n shop --set requests.cpu=250m
 
-  # Is there anything to do? Exit code 10 says yes
+  # Exit with 10 if there are changes to make
   kubectl kapr plan -f web.yaml --exit-code";
 
 pub(super) const JOB: &str = "Examples:
-  # Let the cluster work through a report, ten workloads at a time
+  # Roll out a report from inside the cluster, ten workloads at a time
   kubectl kapr job -f krr.json --parallel 10 --max-failed 5% \\
       --image registry.example.com/kubectl-kapr:0.1.0 | kubectl apply -f -";
 
 pub(super) const STATUS: &str = "Examples:
-  # Where the run of a deployment stands, and what its pods have
+  # Show a deployment's run and the resources of its pods
   kubectl kapr status deployment/web -n shop
 
-  # Go on looking until the run is over
+  # Watch until the run ends
   kubectl kapr status deployment/web -w
 
-  # Every workload that has a record
+  # List every workload that has a record
   kubectl kapr status -A";
 
 pub(super) const REPORT: &str = "Examples:
-  # One page about the last run of a deployment, for a change ticket
+  # Write an HTML report of a deployment's last run
   kubectl kapr report deployment/web -n shop > report.html
 
-  # What all of them saved together, in money
+  # Report the cost savings of all workloads
   kubectl kapr report -A --cpu-price 25 --memory-price 3 --currency EUR \\
       > report.html
 
-  # The same as text for a pull request
+  # Write Markdown for a pull request
   kubectl kapr report deployment/web -n shop -o markdown";
 
 pub(super) const ROLLBACK: &str = "Examples:
-  # Put the pods back to what they had before the last run
+  # Restore the values that the pods had before the last run
   kubectl kapr rollback deployment/web -n shop";
 
 pub(super) const ADOPT: &str = "Examples:
-  # What the last run has proven, into the template; no pod is replaced
+  # Write the validated values to the template without replacing pods
   kubectl kapr adopt deployment/web -n shop
 
-  # Where the manifests come from git: hold both while Argo CD brings them
+  # With GitOps: pause pod replacement while Argo CD syncs both workloads
   kubectl kapr adopt deployment/web deployment/api -n shop \\
       -- argocd app sync shop
 
-  # Hold it until somebody else has delivered the manifest
+  # Pause pod replacement until another tool applies the manifest
   kubectl kapr adopt deployment/web -n shop --hold --hold-timeout 5m";
 
 pub(super) const EVICT: &str = "Examples:
-  # Two pods, one after the other
+  # Evict two pods, one at a time
   kubectl kapr evict pod/web-1 pod/web-2 -n shop
 
-  # Who would be asked, and what stands in the way; deletes nothing
+  # Show the responders and blockers without evicting anything
   kubectl kapr evict deployment/web --dry-run=server
 
-  # Everything with a label, two at a time, for ten minutes at most
+  # Evict pods by label, two at a time, for at most ten minutes
   kubectl kapr evict -l app=web --max-unavailable 2 --timeout 10m";
 
 pub(super) const RESPOND: &str = "Examples:
-  # Run a script for each pod that names this responder, before the pod goes
+  # Run a script before the eviction of each pod that names this responder
   kubectl kapr respond -n shop --name acme.io/backup --exec ./backup.sh
 
-  # Ask a service instead, for all namespaces
+  # Call an HTTP endpoint instead, in all namespaces
   kubectl kapr respond -A --name acme.io/traffic --http https://drain.acme.io";
 
 pub(super) const PERSIST: &str = "Examples:
-  # Does the template have the values, and what keeps them?
+  # Show whether and how the values are persisted
   kubectl kapr persist status deployment/web -n shop
 
-  # The policies as YAML, for somebody who may create them
+  # Print the policies as YAML, for an administrator to apply
   kubectl kapr persist policy deployment/web
 
-  # Take them away again
+  # Remove the policies
   kubectl kapr persist clear deployment/web";
 
 pub(super) const EXPORT: &str = "Examples:
-  # What the last validated run proved, as a kustomize component
+  # Export the last validated values as a kustomize component
   kubectl kapr export deployment/web -n shop
 
   # As a patch for kubectl patch
@@ -102,13 +102,13 @@ pub(super) const EXPORT: &str = "Examples:
       --values-path app=web.resources";
 
 pub(super) const COMMIT: &str = "Examples:
-  # What the last run of a deployment proved, into the repository you are in
+  # Commit a deployment's validated values to the current repository
   kubectl kapr commit deployment/web -n shop
 
-  # Everything that was proven, a commit for each workload; first as a diff
+  # Preview the commits for all validated workloads as a diff
   kubectl kapr commit -A --repo ~/gitops --dry-run
 
-  # For a chart: where its values are. The next time it is known
+  # For a Helm chart, specify where the values are; this is remembered
   kubectl kapr commit deployment/web --values-file web/values.yaml \\
       --values-path app=web.resources";
 

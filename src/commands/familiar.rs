@@ -6,8 +6,8 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::{Cli, Command};
 
-pub(super) const UNDO: &str = "`kubectl kapr rollback` takes the last run back";
-const PAUSE: &str = "Ctrl-C stops a run where it is, and `kubectl kapr resume` goes on with it";
+pub(super) const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
+const PAUSE: &str = "Ctrl-C pauses a run, and `kubectl kapr resume` continues it";
 const ROLLOUT: &str = "`kubectl kapr rollout` resizes the pods of a workload";
 
 /// Verbs of kubectl and other tools, with their kapr equivalents.
@@ -17,17 +17,17 @@ const VERBS: &[(&str, &str)] = &[
     ("restore", UNDO),
     ("pause", PAUSE),
     ("stop", PAUSE),
-    ("continue", "`kubectl kapr resume` goes on with a run"),
-    ("cancel", "`kubectl kapr abort` leaves a run, `kubectl kapr rollback` takes it back"),
+    ("continue", "`kubectl kapr resume` continues a run"),
+    ("cancel", "`kubectl kapr abort` ends a run, and `kubectl kapr rollback` reverts it"),
     ("apply", ROLLOUT),
     ("resize", ROLLOUT),
     ("set", ROLLOUT),
     ("diff", "`kubectl kapr plan` shows what a rollout would do"),
-    ("get", "`kubectl kapr status` shows where the workloads stand"),
-    ("describe", "`kubectl kapr status` shows where a workload stands"),
-    ("logs", "`kubectl kapr history` shows what the runs did"),
-    ("drain", "`kubectl kapr evict` makes pods leave"),
-    ("delete", "`kubectl kapr evict` makes pods leave"),
+    ("get", "`kubectl kapr status` shows the status of all workloads"),
+    ("describe", "`kubectl kapr status` shows the status of a workload"),
+    ("logs", "`kubectl kapr history` lists past runs"),
+    ("drain", "`kubectl kapr evict` evicts pods"),
+    ("delete", "`kubectl kapr evict` evicts pods"),
 ];
 
 /// The read-only `kubectl rollout` subcommands, which are top-level commands in kapr.
@@ -65,8 +65,8 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case("undo", "tip: `kubectl kapr rollback` takes the last run back", "sandbox")]
-    #[case("pause", "tip: Ctrl-C stops a run where it is, and `kubectl kapr resume` goes on with it", "status")]
+    #[case("undo", "tip: `kubectl kapr rollback` reverts the last run", "sandbox")]
+    #[case("pause", "tip: Ctrl-C pauses a run, and `kubectl kapr resume` continues it", "status")]
     #[case("rolout", "'rollout'", "rollback")]
     fn foreign_verbs_suggest_the_kapr_equivalent(#[case] word: &str, #[case] want: &str, #[case] not: &str) {
         let error = super::super::command().try_get_matches_from(["kubectl-kapr", word]).unwrap_err();

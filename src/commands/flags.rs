@@ -167,7 +167,7 @@ pub fn choice<T: Copy + Send + Sync + 'static>(
     let all = all.into_iter().collect::<Vec<_>>();
     PossibleValuesParser::new(all.iter().map(|(shown, _)| shown.clone())).map(move |given| {
         let found = all.iter().find(|(shown, _)| shown.matches(&given, true));
-        found.expect("clap takes no other value").1
+        found.expect("clap accepts only the listed values").1
     })
 }
 

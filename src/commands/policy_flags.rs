@@ -77,7 +77,7 @@ pub struct PolicyFlags {
     pub analysis: AnalysisFlags,
 }
 
-const EVICT: &str = "Evict it, where the template carries the values already";
+const EVICT: &str = "Evict the pod, if the template already has the values";
 
 fn on_deferred() -> impl TypedValueParser<Value = OnDeferred> {
     choice([
@@ -114,7 +114,7 @@ pub fn startup_mode() -> impl TypedValueParser<Value = StartupMode> {
 fn at_least_one(text: &str) -> Result<usize, String> {
     match text.parse::<usize>() {
         Ok(n) if n >= 1 => Ok(n),
-        _ => Err("write a number of pods, 1 or more".to_owned()),
+        _ => Err("expected a number of pods, 1 or more".to_owned()),
     }
 }
 

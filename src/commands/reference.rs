@@ -105,12 +105,12 @@ pub fn cli_reference(command: Command) -> String {
     let mut command = command.disable_help_subcommand(true);
     command.build();
     let mut text = String::from(
-        "# Command reference\n\nGenerated from the program; do not edit. `cargo run -- reference` writes it anew.\n",
+        "# Command reference\n\nGenerated from the program; do not edit. `cargo run -- reference` regenerates it.\n",
     );
     add_section(&command, 2, &mut text);
     let globals: Vec<&Arg> = visible(&command).filter(|arg| arg.is_global_set()).collect();
     if !globals.is_empty() {
-        text.push_str("\n## Flags of every command\n\nThey may stand before or after the name of the command.\n\n");
+        text.push_str("\n## Global flags\n\nThese flags may appear before or after the subcommand.\n\n");
         for arg in globals {
             add_argument(arg, &mut text);
         }

@@ -73,7 +73,7 @@ impl EnvCompleter for Kubectl {
     }
 
     fn write_registration(&self, _: &str, _: &str, _: &str, _: &str, _: &mut dyn Write) -> io::Result<()> {
-        Err(io::Error::other("kubectl finds kubectl_complete-kapr by itself: kubectl kapr completion install"))
+        Err(io::Error::other("kubectl needs no script: run kubectl kapr completion install"))
     }
 
     fn write_complete(

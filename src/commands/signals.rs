@@ -22,7 +22,7 @@ pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce
 }
 
 /// The exit message for an embedded cluster, where a graceful stop has nothing to save.
-const GONE: &str = "stopped; the embedded cluster was part of this process and is gone, and no other one was touched";
+const GONE: &str = "stopped; the embedded cluster was part of this process and is gone; no real cluster was changed";
 
 /// Exits the demo on a signal, even between runs.
 pub async fn end_with_the_cluster() {

@@ -26,7 +26,7 @@ use crate::source::{Here, Origin, Sources, Wanted, document, from_set, load};
 
 /// The source of the recommendations.
 #[derive(Args, Clone, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag, or a word of the command that reads, of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags and loader options")]
 pub struct SourceArgs {
     /// The workload, such as deployment/web
     ///
@@ -86,7 +86,7 @@ impl SourceArgs {
         if wanted.is_empty() {
             let named = named.map(|named| named.to_string()).unwrap_or_default();
             return Err(CommandError::usage(format!(
-                "no recommendation that was given is for {named} in namespace {namespace:?}"
+                "no recommendation was found for {named} in namespace {namespace:?}"
             )));
         }
         let Some(session) = session else { return Ok(wanted) };
@@ -97,7 +97,7 @@ impl SourceArgs {
             match fit(&mut one, session, self.say()).await {
                 Ok(()) => fitted.push(one),
                 Err(error) if is_one_of_many && error.exit == Exit::RefusedBefore => {
-                    (self.say())(&format!("left out of {}: {}", one.origin, error.error));
+                    (self.say())(&format!("skipped from {}: {}", one.origin, error.error));
                     refused.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
@@ -122,7 +122,7 @@ impl SourceArgs {
         let namespace = &here.namespace;
         match (self.filename.as_slice(), self.set.as_slice(), &self.from) {
             ([], [], None) => {
-                let sentence = "no recommendation was given: name a file with -f, or values with --set";
+                let sentence = "no recommendation was given: pass a file with -f, or values with --set";
                 let workload = named.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
                 let values = "--set app=requests.cpu=250m,limits.memory=256Mi";
                 Err(CommandError::usage(sentence)
@@ -147,7 +147,7 @@ impl SourceArgs {
                 };
                 Ok(load(&sources, &mut Piped::default()).await?)
             }
-            _ => Err(CommandError::usage("-f, --set and --from are different sources: use one of them")),
+            _ => Err(CommandError::usage("-f, --set and --from are mutually exclusive")),
         }
     }
 }
@@ -157,7 +157,7 @@ async fn named_values(set: &[String], workload: &WorkloadRef, session: Option<&S
     let Some(nameless) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
     let Some(session) = session else {
         let sentence =
-            format!("--set {nameless:?} names no container, and this command asks no cluster which one it is");
+            format!("--set {nameless:?} names no container, and this command cannot look it up in a cluster");
         return Err(CommandError::usage(sentence).hint(format!("with the container app: --set app={nameless}")));
     };
     // Fails with a helpful error if the workload does not exist.
@@ -202,11 +202,11 @@ async fn from_cluster(from: &str, namespace: &str, session: Option<&Session>) ->
         return Err(CommandError::usage(format!("--from {from:?}: write vpa/NAME")));
     };
     let Some(session) = session else {
-        return Err(CommandError::usage("--from asks a cluster, and this command does without")
-            .hint(format!("kubectl get vpa {name} -o yaml, and -f with that file")));
+        return Err(CommandError::usage("--from requires a cluster, and this command runs offline")
+            .hint(format!("save `kubectl get vpa {name} -o yaml` to a file and pass it with -f")));
     };
     let text = session.cluster.autoscaler(namespace, name).await.map_err(|error| {
-        CommandError::from(error).hint("without a VerticalPodAutoscaler: name a file with -f, or values with --set")
+        CommandError::from(error).hint("without a VerticalPodAutoscaler: pass a file with -f, or values with --set")
     })?;
     let text = text.ok_or_else(|| {
         CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))
@@ -238,14 +238,14 @@ async fn fit(one: &mut Wanted, session: &Session, say: fn(&str)) -> CommandResul
     };
     let gone = named(false, &have);
     if !gone.is_empty() {
-        say(&format!("left out of {origin}: containers that {reference} does not have: {}", gone.join(", ")));
+        say(&format!("skipped from {origin}: containers that {reference} does not have: {}", gone.join(", ")));
     }
     let mut added = named(false, &workload.template);
     added.retain(|name| have.contains_key(name));
     if !added.is_empty() {
         let added = added.join(", ");
         say(&format!(
-            "{added} is in the pods of {reference} and not in its template: new pods get what is set where it is added"
+            "{added} is in the pods of {reference} and not in its template: new pods get their values from its injector"
         ));
     }
     let mut advised = advised.clone();
@@ -277,17 +277,17 @@ async fn leave_to_scalers(
     say: fn(&str),
 ) -> CommandResult<()> {
     let scalers = scalers(&session.connection.read, reference).await.unwrap_or_else(|error| {
-        say(&format!("it is not known whether an autoscaler scales {reference} on what {origin} recommends: {error}"));
+        say(&format!("cannot determine whether an autoscaler scales {reference} on what {origin} recommends: {error}"));
         Vec::new()
     });
     let Some(Spared { values, by }) = spare(&scalers, advised) else { return Ok(()) };
-    let anyway = format!("to change it all the same: {}{}", command("plan", reference), set_flags(&values));
+    let anyway = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
     let values = words(&values);
     if advised.is_empty() {
         let sentence = format!("{by} scales {reference} on all that {origin} recommends: {values}");
         return Err(CommandError::refused(sentence).hint(anyway));
     }
-    say(&format!("left out of {origin}: {values}, because {by} scales {reference} on it; {anyway}"));
+    say(&format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {anyway}"));
     Ok(())
 }
 

@@ -72,7 +72,7 @@ pub fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandEr
         _ => return Err(nameless()),
     };
     if matches!(kind, "pod" | "pods" | "po") {
-        return Err(CommandError::usage(format!("{name:?} is a pod: name the workload that it belongs to"))
+        return Err(CommandError::usage(format!("{name:?} is a pod: specify the workload that owns it"))
             .hint(format!("to find it: kubectl describe pod {name} | grep 'Controlled By'")));
     }
     let known = WorkloadKind::parse(kind);

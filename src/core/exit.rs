@@ -48,14 +48,14 @@ impl Exit {
         match self {
             Self::Done => "done, or nothing to do",
             Self::Unexpected => "unexpected error",
-            Self::Usage => "wrong usage, or a question that nobody could answer (no terminal and no --yes)",
-            Self::RolledBack => "failed, and every pod was seen back at its old values",
-            Self::RollbackIncomplete => "failed, and the rollback is incomplete: the named pods need you",
-            Self::TimedOut => "--timeout has passed; the run can be resumed",
-            Self::HeldByAnother => "another operator holds the workload",
+            Self::Usage => "invalid usage, or confirmation is required (no terminal and no --yes)",
+            Self::RolledBack => "failed, and every pod was verified to be rolled back",
+            Self::RollbackIncomplete => "failed, and the rollback is incomplete: the listed pods need attention",
+            Self::TimedOut => "--timeout expired; the run can be resumed",
+            Self::HeldByAnother => "another kapr process holds the workload's lease",
             Self::RefusedBefore => "refused before anything was changed",
-            Self::DoneExcept => "done, except for the named pods, or for persistence that was asked for",
-            Self::Paused => "paused on purpose; the run can be resumed",
+            Self::DoneExcept => "done, except for the listed pods or the requested persistence",
+            Self::Paused => "paused as requested; the run can be resumed",
             Self::ChangesPending => "plan --exit-code: there are changes to make",
             Self::Inconclusive => {
                 "inconclusive: the analysis (the run is held), or the startup check (its changes are undone)"
@@ -69,14 +69,14 @@ impl Exit {
     pub const fn cluster(self) -> &'static str {
         match self {
             Self::Done => "at target",
-            Self::Unexpected => "as the message says",
+            Self::Unexpected => "see the error message",
             Self::Usage | Self::ChangesPending => "not changed by this command",
-            Self::HeldByAnother => "not changed by this command; where a working run was taken over, as recorded",
-            Self::RefusedBefore => "not changed by this command; where a right was lost during a run, as recorded",
+            Self::HeldByAnother => "not changed by this command; if an active run was taken over, as recorded",
+            Self::RefusedBefore => "not changed by this command; if a permission was revoked during a run, as recorded",
             Self::RolledBack => "as before the run",
-            Self::RollbackIncomplete => "mixed: see the named pods",
+            Self::RollbackIncomplete => "mixed: see the listed pods",
             Self::TimedOut | Self::Inconclusive | Self::Interrupted | Self::Terminated => "mixed and safe, as recorded",
-            Self::DoneExcept => "at target, except for the named pods; what new pods get is in the result",
+            Self::DoneExcept => "at target, except for the listed pods; the result shows what new pods get",
             Self::Paused => "the steps so far are at target",
         }
     }
@@ -91,10 +91,10 @@ impl Serialize for Exit {
 /// The text of docs/exit-codes.md.
 pub fn reference() -> String {
     let mut text = String::from(
-        "# Exit codes\n\nGenerated from `src/core/exit.rs`; a test keeps it fresh. `-o json` repeats the number as `exitCode`, \
-         because `kubectl` on Windows\ndoes not pass it on; a command that fails before its result ends with a line of kind `Error`.\n\nThe words are those \
-         of a run. Some numbers mean something else for [`evict`](eviction.md#how-it-ends), [`adopt`](adopt.md), \
-         [`commit`](manifests.md) and [many workloads](fleet.md).\n\n| code | meaning | the cluster is then |\n|---|---|---|\n",
+        "# Exit codes\n\nGenerated from `src/core/exit.rs`; do not edit. `-o json` repeats the number as `exitCode`, \
+         because `kubectl` on Windows\ndoes not propagate it; a command that fails before its result ends with a line of kind `Error`.\n\nThe table describes \
+         a run. Some codes have other meanings for [`evict`](eviction.md#how-it-ends), [`adopt`](adopt.md), \
+         [`commit`](manifests.md) and [many workloads](fleet.md).\n\n| code | meaning | cluster state |\n|---|---|---|\n",
     );
     let rows = Exit::ALL.map(|exit| format!("| {} | {} | {} |\n", exit.code(), exit.meaning(), exit.cluster()));
     text.push_str(&rows.concat());

@@ -101,12 +101,8 @@ impl Autoscaler {
         let namespaced = namespace.is_some();
         let workload = WorkloadRef { kind, namespace: namespace.unwrap_or_else(|| default_namespace.to_owned()), name };
         let advised = self.status.and_then(|status| status.recommendation?.container_recommendations);
-        let advised = advised.ok_or_else(|| {
-            unusable(Fault::at(
-                place,
-                format!("its {KIND} has no recommendation in its status yet: the recommender needs time"),
-            ))
-        })?;
+        let advised = advised
+            .ok_or_else(|| unusable(Fault::at(place, format!("its {KIND} has no recommendation in its status yet"))))?;
         let policies = self.spec.resource_policy.and_then(|policy| policy.container_policies).unwrap_or_default();
         let (mut containers, mut limits_follow) = (ContainerResources::new(), BTreeSet::new());
         for AdvisedContainer { container_name: name, target } in advised {

@@ -120,7 +120,7 @@ pub fn read_function_config(source: &str, content: &str, default_namespace: &str
         let Some(head) = document.read_first::<List<Head>>()?.function_config else { return Ok(None) };
         let place = document.place(head.referenced);
         let Kind::Recommendation = kind(&document, &head, "functionConfig")? else {
-            return Err(Fault::at(place, "functionConfig has to be one Recommendation"));
+            return Err(Fault::at(place, "functionConfig must be a single Recommendation"));
         };
         let Some(file) = document.read::<List<File>>()?.function_config else { return Ok(None) };
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
@@ -142,7 +142,7 @@ fn read_one(source: &str, document: &Document<'_>, namespace: &str, found: &mut 
                 let what = format!("item {} of {what}", index + 1);
                 let kind = kind(document, item, &what)?;
                 if kind == Kind::List {
-                    return Err(Fault::at(document.place(item.referenced), format!("{what} is a List in a List")));
+                    return Err(Fault::at(document.place(item.referenced), format!("{what} is a nested List")));
                 }
                 kinds.push(kind);
             }
@@ -275,12 +275,12 @@ impl Workload {
         // Another version is told first: what else is wrong may follow from it.
         let wanted = known.unwrap_or(WorkloadKind::Deployment).api_version();
         if let Some(version) = self.api_version.as_ref().filter(|version| version.value != wanted) {
-            let text = format!("spec.workload.apiVersion is {}; workloads here are of {wanted}", quote(&version.value));
+            let text = format!("spec.workload.apiVersion is {}; expected {wanted}", quote(&version.value));
             return Err(Fault::at(document.place(version.referenced), text));
         }
         known.ok_or_else(|| {
             let hint = match nearest(given, names.iter().copied()) {
-                None => format!("kinds here are {}", names.join(", ")),
+                None => format!("supported kinds are {}", names.join(", ")),
                 Some(near) => format!("did you mean \"{near}\"?"),
             };
             let text = format!("spec.workload.kind {} cannot be resized; {hint}", quote(given));
@@ -316,7 +316,7 @@ fn resources(
         }
         let place = document.place(name.referenced);
         if let Some(first) = places.insert(name.value.clone(), place) {
-            let text = format!("container {} is there twice, first on line {}", quote(&name.value), first.line);
+            let text = format!("container {} is duplicated, first on line {}", quote(&name.value), first.line);
             return Err(Fault::at(place, text));
         }
         containers.insert(name.value, block);

@@ -83,7 +83,7 @@ fn the_analysis_is_read_field_by_field() {
 fn a_password_in_a_wrong_place_is_not_shown() {
     let text = GOOD.split("  policy:").next().unwrap().to_owned();
     let shown = show(&format!("{text}  policy:\n    analysis:\n      prometheus: http://ann:hunter2@p.example/\n"));
-    assert_snapshot!(shown, @"web.yaml:12:19: fields with values are expected here");
+    assert_snapshot!(shown, @"web.yaml:12:19: a mapping is expected here");
 }
 
 #[test]
@@ -129,13 +129,13 @@ fn unknown_fields_name_the_nearest() {
       |                ^^^^
     "#);
     assert_snapshot!(with("limits: {memory", "limits: {ephemeral-storage"), @r#"
-    web.yaml:9:14: unknown field "ephemeral-storage"; fields here are cpu, memory
+    web.yaml:9:14: unknown field "ephemeral-storage"; valid fields are cpu, memory
       |
     9 |     limits: {ephemeral-storage: 512Mi}
       |              ^^^^^^^^^^^^^^^^^
     "#);
     assert_snapshot!(with("limits: {", "resources: {"), @r"
-    web.yaml:9:5: requests and limits stand beside the name here, not under resources
+    web.yaml:9:5: put requests and limits next to the container's name, not under resources
       |
     9 |     resources: {memory: 512Mi}
       |     ^^^^^^^^^
@@ -221,13 +221,13 @@ fn wrong_and_repeated_names_are_shown_in_their_line() {
       |                                  ^^^^
     "#);
     assert_snapshot!(with("  - name: app", "  - name: app\n    limits: {cpu: 1}\n  - name: app"), @r#"
-    web.yaml:9:11: container "app" is there twice, first on line 7
+    web.yaml:9:11: container "app" is duplicated, first on line 7
       |
     9 |   - name: app
       |           ^^^
     "#);
     assert_snapshot!(with("cpu: 250m", "cpu: 250m, cpu: 1"), @r#"
-    web.yaml:8:27: field "cpu" is there twice
+    web.yaml:8:27: field "cpu" is duplicated
       |
     8 |     requests: {cpu: 250m, cpu: 1, memory: 256Mi}
       |                           ^^^
@@ -268,7 +268,7 @@ fn wrong_policies_are_shown_in_their_line() {
     ");
     assert_snapshot!(with("allowOneWay: true", "allowOneWay: 'true'"), @"web.yaml:1 shop/deployment/web app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi");
     assert_snapshot!(with("onDeferred: skip", "onDeferred: skp"), @r#"
-    web.yaml:15:17: "skp" is not known here; did you mean "skip"?
+    web.yaml:15:17: "skp" is not a valid value; did you mean "skip"?
        |
     15 |     onDeferred: skp
        |                 ^^^
@@ -308,13 +308,13 @@ fn other_kinds_are_rejected_with_the_expected_kind() {
       | ^
     ");
     assert_snapshot!(show(&format!("{GOOD}---\njust text\n")), @r"
-    web.yaml:17:1: this is no recommendation: a file of our own, a VerticalPodAutoscaler or a report of KRR is expected
+    web.yaml:17:1: expected a Recommendation, a VerticalPodAutoscaler or a KRR report
        |
     17 | just text
        | ^^^^^^^^^
     ");
     assert_snapshot!(show("apiVersion: v1\nkind: List\nitems: [{apiVersion: v1, kind: List, items: []}]"), @r"
-    web.yaml:3:9: item 1 of document 1 is a List in a List
+    web.yaml:3:9: item 1 of document 1 is a nested List
       |
     3 | items: [{apiVersion: v1, kind: List, items: []}]
       |         ^
@@ -330,13 +330,13 @@ fn invalid_workloads_are_rejected_with_a_hint() {
       |                                         ^^^^^^^^^^
     "#);
     assert_snapshot!(with("kind: Deployment", "kind: CronJob"), @r#"
-    web.yaml:5:41: spec.workload.kind "CronJob" cannot be resized; kinds here are Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout, Job
+    web.yaml:5:41: spec.workload.kind "CronJob" cannot be resized; supported kinds are Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout, Job
       |
     5 |   workload: {apiVersion: apps/v1, kind: CronJob, name: web}
       |                                         ^^^^^^^
     "#);
     assert_snapshot!(with("apps/v1", "apps/v1beta1"), @r#"
-    web.yaml:5:26: spec.workload.apiVersion is "apps/v1beta1"; workloads here are of apps/v1
+    web.yaml:5:26: spec.workload.apiVersion is "apps/v1beta1"; expected apps/v1
       |
     5 |   workload: {apiVersion: apps/v1beta1, kind: Deployment, name: web}
       |                          ^^^^^^^^^^^^

@@ -80,7 +80,7 @@ pub fn noticed<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
     // The thread exits when the channel closes.
     std::thread::spawn(move || {
         if over.recv_timeout(SILENCE) == Err(mpsc::RecvTimeoutError::Timeout) {
-            notice(&format!("waiting for {name}: it has not been written to its end yet (Ctrl-C gives up)"));
+            notice(&format!("waiting for {name}: no end of input yet (press Ctrl-C to cancel)"));
         }
     });
     let result = read();

@@ -55,7 +55,7 @@ fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<F
         let (line, who) = (scan.line, format!("{}/{}", scan.kind.to_lowercase(), scan.name));
         let unusable = |text: String| Unusable { who: who.clone(), why: Fault::at(at(line), text) };
         let Some(kind) = WorkloadKind::RECOMMENDED.into_iter().find(|kind| kind.name() == scan.kind) else {
-            found.unusable.push(unusable(format!("a {} is not taken from reports", quote(&scan.kind))));
+            found.unusable.push(unusable(format!("a {} is not supported in reports", quote(&scan.kind))));
             continue;
         };
         // A totals row, a footer, or a continuation row displaced by sorting.
@@ -65,7 +65,7 @@ fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<F
         }
         if !scan.is_named && !sources.checked {
             let text = format!(
-                "container {} may be one of another workload named {}: this table leaves the kind out; use krr's csv-raw",
+                "container {} may belong to another workload named {}: this table omits the kind; use krr's csv-raw",
                 quote(&scan.container),
                 quote(&scan.name)
             );
@@ -75,7 +75,7 @@ fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<F
         // Checked even without a recommendation, because the other row may belong to a different workload.
         if !seen.insert((workload.clone(), scan.container.clone())) {
             let container = quote(&scan.container);
-            let text = format!("container {container} of {who} is there twice: use krr's csv-raw, for one cluster");
+            let text = format!("container {container} of {who} is duplicated: use krr's csv-raw, for one cluster");
             return Err(Fault::at(at(line), text));
         }
         let values = match values(&scan.values) {
@@ -115,14 +115,14 @@ fn of_one_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) ->
     match context {
         Some(context) if clusters.contains(context) => {
             if clusters.len() > 1 {
-                (sources.notice)(&format!("of {name}, which is about {names}, what it says of {context:?} is taken"));
+                (sources.notice)(&format!("{name} covers {names}; using only {context:?}"));
             }
             scans.retain(|scan| scan.cluster.as_deref() == Some(context));
             return Ok(());
         }
         // Only warn: the context may have another name here, or the report may have been generated in-cluster.
         Some(context) if clusters.len() == 1 => {
-            (sources.notice)(&format!("{name} is about the cluster {names}, and the present context is {context:?}"));
+            (sources.notice)(&format!("{name} covers the cluster {names}, but the current context is {context:?}"));
             return Ok(());
         }
         _ if clusters.len() < 2 => return Ok(()),
@@ -131,7 +131,7 @@ fn of_one_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) ->
     let first = clusters.first().copied().unwrap_or_default();
     let all = clusters.iter().map(|cluster| clean(cluster)).collect::<Vec<_>>().join(",");
     let text = format!(
-        "this report is about several clusters ({names}): choose one with --context (a rollout takes several: --contexts {all}), or make a report of one with krr simple -c {first}"
+        "this report covers several clusters ({names}): choose one with --context (or, for a rollout, several with --contexts {all}), or report on one with krr simple -c {first}"
     );
     Err(Fault { place: None, text })
 }

@@ -74,11 +74,11 @@ async fn unreadable_sources_give_one_line_errors() {
     let (_kept, name) = folder();
     fs::create_dir(format!("{name}/empty")).unwrap();
     assert_snapshot!(show(load_with(&[&format!("{name}/empty")], false, b"").await).replace(&name, "DIR"), @"directory DIR/empty has no .yaml, .yml or .json file");
-    assert_snapshot!(show(load_with(&["-"], false, b"# nothing\n").await), @"standard input holds no recommendation: write one of kind Recommendation, apiVersion kapr.dev/v1alpha1");
+    assert_snapshot!(show(load_with(&["-"], false, b"# nothing\n").await), @"standard input contains no recommendation: expected kind Recommendation, apiVersion kapr.dev/v1alpha1");
     assert_snapshot!(show(load_with(&["-"], false, b"a: 1\nb: \xff\xfe\n").await), @"standard input is not a text file: line 2 is neither UTF-8 nor UTF-16; save it as UTF-8");
     assert_snapshot!(show(load_with(&["-", "-"], false, file("a").as_bytes()).await), @"-f - is given twice: standard input can be read once");
     let twice = format!("{}---\n{}", file("web"), file("web"));
-    assert_snapshot!(show(load_with(&["-"], false, twice.as_bytes()).await), @"deployment/web in namespace shop is recommended for twice: standard input:1 and standard input:7");
+    assert_snapshot!(show(load_with(&["-"], false, twice.as_bytes()).await), @"deployment/web in namespace shop has two recommendations: standard input:1 and standard input:7");
 }
 
 #[tokio::test]
@@ -133,9 +133,9 @@ async fn a_url_is_downloaded() {
 #[tokio::test]
 async fn bad_responses_give_clear_errors() {
     let ok = || ResponseTemplate::new(200);
-    assert_snapshot!(from_server(ResponseTemplate::new(404)).await, @"SERVER/file?... answered 404 Not Found: check the address, and whether it needs a login");
-    assert_snapshot!(from_server(ok().set_body_raw("hello", "text/html; charset=utf-8")).await, @"SERVER/file?... answered with a web page, not a recommendation: use the address of the file itself");
-    assert_snapshot!(from_server(ok().set_body_string("\n<!DOCTYPE html>")).await, @"SERVER/file?... answered with a web page, not a recommendation: use the address of the file itself");
+    assert_snapshot!(from_server(ResponseTemplate::new(404)).await, @"SERVER/file?... answered 404 Not Found: check the URL, and whether it requires authentication");
+    assert_snapshot!(from_server(ok().set_body_raw("hello", "text/html; charset=utf-8")).await, @"SERVER/file?... answered with a web page, not a recommendation: use the URL of the raw file");
+    assert_snapshot!(from_server(ok().set_body_string("\n<!DOCTYPE html>")).await, @"SERVER/file?... answered with a web page, not a recommendation: use the URL of the raw file");
     assert_snapshot!(from_server(ok().set_body_bytes(vec![b'#'; 257 << 20])).await, @"SERVER/file?... is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
     assert_snapshot!(from_server(ok().set_body_string("spec: {")).await, @r"
     SERVER/file?...:1:7: not valid YAML: unclosed bracket '{'
@@ -143,22 +143,25 @@ async fn bad_responses_give_clear_errors() {
     1 | spec: {
       |       ^
     ");
-    assert_snapshot!(from_server(ResponseTemplate::new(302).insert_header("location", "http://example.com/x")).await, @"cannot get SERVER/file?... (it redirects too often, or to an address that is not https)");
-    assert_snapshot!(from_server(ResponseTemplate::new(302).insert_header("location", "/file")).await, @"cannot get SERVER/file?... (it redirects too often, or to an address that is not https)");
+    assert_snapshot!(from_server(ResponseTemplate::new(302).insert_header("location", "http://example.com/x")).await, @"cannot get SERVER/file?... (too many redirects, or a redirect to a non-https URL)");
+    assert_snapshot!(from_server(ResponseTemplate::new(302).insert_header("location", "/file")).await, @"cannot get SERVER/file?... (too many redirects, or a redirect to a non-https URL)");
 }
 
 #[rstest]
 #[case(
     "http://example.com/web.yaml",
-    "http://example.com/web.yaml is not read: use https, or http on this machine only"
+    "http://example.com/web.yaml is not allowed: use https, or http for localhost only"
 )]
-#[case("ftp://example.com/web.yaml", "ftp://example.com/web.yaml is not read: use https, or http on this machine only")]
+#[case(
+    "ftp://example.com/web.yaml",
+    "ftp://example.com/web.yaml is not allowed: use https, or http for localhost only"
+)]
 #[case(
     "http://127.0.0.1.example.com/x",
-    "http://127.0.0.1.example.com/x is not read: use https, or http on this machine only"
+    "http://127.0.0.1.example.com/x is not allowed: use https, or http for localhost only"
 )]
-#[case("https://", "https:// is not an address that can be read: empty host")]
-#[case("http://user:secret@127.0.0.1:1/x", "cannot get http://127.0.0.1:1/x (no connection)")]
+#[case("https://", "https:// is not a valid URL: empty host")]
+#[case("http://user:secret@127.0.0.1:1/x", "cannot get http://127.0.0.1:1/x (connection failed)")]
 #[tokio::test]
 async fn unsupported_urls_are_rejected(#[case] argument: &str, #[case] want: &str) {
     assert_eq!(show(load_with(&[argument], false, b"").await), want);

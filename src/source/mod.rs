@@ -138,17 +138,15 @@ pub enum SourceError {
     NotText { name: String, line: usize },
     #[error("directory {name} has no .yaml, .yml or .json file")]
     EmptyDirectory { name: String },
-    #[error("{name} has what cannot be used: {what}")]
+    #[error("{name} has unusable entries: {what}")]
     Unusable { name: String, what: String },
-    #[error(
-        "{name} has no recommendation for namespace {namespace}, only for {others}: leave out -n, or name another one"
-    )]
+    #[error("{name} has no recommendation for namespace {namespace}, only for {others}: omit -n, or use one of those")]
     Elsewhere { name: String, namespace: String, others: String },
-    #[error("{name} holds no recommendation: write one of kind Recommendation, apiVersion {}", document::API_VERSION)]
+    #[error("{name} contains no recommendation: expected kind Recommendation, apiVersion {}", document::API_VERSION)]
     Nothing { name: String },
     #[error("-f - is given twice: standard input can be read once")]
     StdinTwice,
-    #[error("{} in namespace {} is recommended for twice: {} and {}", .0.workload, .0.workload.namespace, .0.first, .0.second)]
+    #[error("{} in namespace {} has two recommendations: {} and {}", .0.workload, .0.workload.namespace, .0.first, .0.second)]
     Twice(Box<Twice>),
 }
 
@@ -219,7 +217,7 @@ fn choose(found: Found, name: &str, sources: &Sources<'_>) -> Result<Vec<Wanted>
         if sources.strict || wanted.is_empty() {
             return Err(SourceError::Unusable { name: name.to_owned(), what });
         }
-        (sources.notice)(&format!("left out of {name}: {what}"));
+        (sources.notice)(&format!("skipped from {name}: {what}"));
     }
     let is_meant = |one: &Wanted| !is_given || one.recommendation.workload.namespace == *namespace;
     let (here, others) = wanted.into_iter().partition::<Vec<_>, _>(is_meant);
@@ -230,7 +228,7 @@ fn choose(found: Found, name: &str, sources: &Sources<'_>) -> Result<Vec<Wanted>
     }
     if !others.is_empty() && sources.named.is_none() {
         let count = others.len();
-        (sources.notice)(&format!("left out of {name}: what is for other namespaces ({elsewhere}): {count}"));
+        (sources.notice)(&format!("skipped from {name}: recommendations for other namespaces ({elsewhere}): {count}"));
     }
     Ok(here)
 }

@@ -18,7 +18,7 @@ pub enum SetError {
     NoValue { text: String, piece: String, column: usize },
     #[error("--set {text}: unknown key {key} at column {column}; {hint}")]
     UnknownKey { text: String, key: String, column: usize, hint: String },
-    #[error("--set {text}: {key} at column {column} is there twice")]
+    #[error("--set {text}: {key} at column {column} is duplicated")]
     KeyTwice { text: String, key: Key, column: usize },
     #[error("--set {text}: {key} at column {column}: {why}")]
     BadQuantity { text: String, key: Key, column: usize, why: String },
@@ -137,7 +137,7 @@ mod tests {
         assert_snapshot!(read(&["app"]), @r#"--set "app" names no container: write it as CONTAINER=requests.cpu=250m,limits.memory=256Mi"#);
         assert_snapshot!(read(&["requests.cpu=250m"]), @r#"--set "requests.cpu=250m" names no container: write it as CONTAINER=requests.cpu=250m,limits.memory=256Mi"#);
         assert_snapshot!(read(&["=requests.cpu=250m"]), @r#"--set "=requests.cpu=250m" names no container: write it as CONTAINER=requests.cpu=250m,limits.memory=256Mi"#);
-        assert_snapshot!(read(&["app=requests.cpu=1,requests.cpu=2"]), @r#"--set "app=requests.cpu=1,requests.cpu=2": requests.cpu at column 20 is there twice"#);
+        assert_snapshot!(read(&["app=requests.cpu=1,requests.cpu=2"]), @r#"--set "app=requests.cpu=1,requests.cpu=2": requests.cpu at column 20 is duplicated"#);
         assert_snapshot!(read(&["app=requests.cpu=1", "app=limits.cpu=2"]), @r#"container "app" is in more than one --set: write all its values in one, separated by commas"#);
         assert_snapshot!(read(&["app=requests.cpu=\u{1b}[2J"]), @r#"--set "app=requests.cpu=\u{1b}[2J": requests.cpu at column 18: "\u{1b}[2J" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi"#);
     }

@@ -15,12 +15,11 @@ use crate::core::nearest::nearest;
 /// Maximum nesting depth, well above that of a recommendation in a list.
 const MAX_DEPTH: usize = 64;
 
-const NO_OBJECT: &str =
-    "this is no recommendation: a file of our own, a VerticalPodAutoscaler or a report of KRR is expected";
+const NO_OBJECT: &str = "expected a Recommendation, a VerticalPodAutoscaler or a KRR report";
 
 /// Commonly misplaced fields: the field, a valid sibling that identifies the context, and a hint.
 const ELSEWHERE: [(&str, &str, &str); 2] = [
-    ("resources", "requests", "requests and limits stand beside the name here, not under resources"),
+    ("resources", "requests", "put requests and limits next to the container's name, not under resources"),
     ("namespace", "kind", "the namespace of a recommendation is written as metadata.namespace"),
 ];
 
@@ -201,23 +200,23 @@ fn sentence(error: &Error) -> String {
     };
     match error {
         Error::SerdeUnknownField { field, expected, .. } => {
-            let unknown = || format!("unknown field {}; {}", quote(field), known(field, expected, "fields here are"));
+            let unknown = || format!("unknown field {}; {}", quote(field), known(field, expected, "valid fields are"));
             elsewhere(field, expected).unwrap_or_else(unknown)
         }
         Error::SerdeUnknownVariant { variant, expected, .. } => {
-            format!("{} is not known here; {}", quote(variant), known(variant, expected, "write one of"))
+            format!("{} is not a valid value; {}", quote(variant), known(variant, expected, "write one of"))
         }
         Error::SerdeMissingField { field, .. } => format!("{field} is missing here"),
         Error::DuplicateMappingKey { key, .. } => {
-            format!("field {} is there twice", quote(key.as_deref().unwrap_or("")))
+            format!("field {} is duplicated", quote(key.as_deref().unwrap_or("")))
         }
         Error::AliasError { error, .. } => sentence(error),
         Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => format!("nested more than {MAX_DEPTH} levels deep"),
         Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } | Error::AliasReplayStackDepthExceeded { .. } => {
-            "its aliases repeat too much: write the values out".to_owned()
+            "too much alias expansion: write the values out".to_owned()
         }
         Error::NullIntoString { .. } => "a value is missing here".to_owned(),
-        Error::Unexpected { expected: "mapping start", .. } => "fields with values are expected here".to_owned(),
+        Error::Unexpected { expected: "mapping start", .. } => "a mapping is expected here".to_owned(),
         Error::Unexpected { expected: "sequence start", .. } => "a list is expected here".to_owned(),
         Error::Unexpected { expected: "string scalar", .. } => "a single value is expected here".to_owned(),
         Error::ExternallyTaggedEnumExpectedScalarOrMapping { .. } => "a single word is expected here".to_owned(),

@@ -73,10 +73,10 @@ const REPORT: &str = r#"{"scans": [
 fn a_report_of_krr() {
     assert_snapshot!(show(REPORT), @r#"
     in:2 shop/deployment/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [limits follow: ]
-    left out of in: 2 entries: deployment/web (KRR recommends nothing); cronjob/backup (a "CronJob" is not taken from reports)
+    skipped from in: 2 entries: deployment/web (KRR recommends nothing); cronjob/backup (a "CronJob" is not supported in reports)
     "#);
-    assert!(show(&REPORT.replace("\"log\"", "\"app\"").replace("\"?\"", "1e6")).contains("is there twice"));
-    assert!(show("scans: []\n").contains("holds no recommendation"));
+    assert!(show(&REPORT.replace("\"log\"", "\"app\"").replace("\"?\"", "1e6")).contains("is duplicated"));
+    assert!(show("scans: []\n").contains("contains no recommendation"));
 }
 
 /// KRR's `simple-limit` strategy can recommend a request above the limit.
@@ -92,7 +92,7 @@ fn one_invalid_entry_of_a_report_is_named_and_the_others_are_taken() {
     let mixed = report(&[entry("api", "0.12"), entry("web", "0.05"), entry("log", "\"x\"")]);
     assert_snapshot!(show(&mixed), @r#"
     in:3 shop/deployment/web app=requests.cpu=50m,limits.cpu=80m [limits follow: ]
-    left out of in: 2 entries: deployment/api (container "app": requests.cpu 120m is above limits.cpu 80m); deployment/log (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)
+    skipped from in: 2 entries: deployment/api (container "app": requests.cpu 120m is above limits.cpu 80m); deployment/log (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)
     "#);
     let all = show(&report(&[entry("api", "0.12")]));
     assert!(all.contains("deployment/api (container \"app\": requests.cpu 120m is above"), "{all}");
@@ -107,7 +107,7 @@ fn the_tables_of_krr() {
     let raw = "Cluster,Namespace,Name,Pods,Old Pods,Type,Container,CPU Requests Current,CPU Requests Recommended,CPU Limits Current,CPU Limits Recommended,Memory Requests Current,Memory Requests Recommended,Memory Limits Current,Memory Limits Recommended\n\
                c,shop,web,2,1,StatefulSet,app,0.05,0.0065,2,unset,2147483648,104857600,unset,104857600\n";
     assert_snapshot!(show(raw), @"in:2 shop/statefulset/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [limits follow: ]");
-    assert_snapshot!(show(&raw.replace("0.0065", "x")), @r#"in has what cannot be used: 1 entry: statefulset/web (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)"#);
+    assert_snapshot!(show(&raw.replace("0.0065", "x")), @r#"in has unusable entries: 1 entry: statefulset/web (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)"#);
 }
 
 /// One container of a report.
@@ -128,12 +128,12 @@ fn stands(namespace: &str, is_given: bool, context: &str) -> Here {
 #[test]
 fn entries_of_other_clusters_are_ignored() {
     let both = report(&[entry("eu", "shop", "web", "\"?\""), entry("us", "shop", "web", "3.0")]);
-    assert_snapshot!(show_in(&stands("shop", false, "kind"), &both, true), @r#"in: this report is about several clusters ("eu", "us"): choose one with --context (a rollout takes several: --contexts eu,us), or make a report of one with krr simple -c eu"#);
+    assert_snapshot!(show_in(&stands("shop", false, "kind"), &both, true), @r#"in: this report covers several clusters ("eu", "us"): choose one with --context (or, for a rollout, several with --contexts eu,us), or report on one with krr simple -c eu"#);
     assert_snapshot!(show_in(&stands("shop", false, "us"), &both, true), @r#"
     in:2 shop/deployment/web app=requests.cpu=3 [limits follow: ]
-    of in, which is about "eu", "us", what it says of "us" is taken
+    in covers "eu", "us"; using only "us"
     "#);
-    assert_snapshot!(show_in(&stands("shop", false, "eu"), &both, true), @r#"in has what cannot be used: 1 entry: deployment/web (KRR recommends nothing)of in, which is about "eu", "us", what it says of "eu" is taken"#);
+    assert_snapshot!(show_in(&stands("shop", false, "eu"), &both, true), @r#"in has unusable entries: 1 entry: deployment/web (KRR recommends nothing)in covers "eu", "us"; using only "eu""#);
 }
 
 #[test]
@@ -141,9 +141,9 @@ fn an_explicit_namespace_filters_entries() {
     let both = report(&[entry("eu", "shop", "web", "0.8"), entry("eu", "staging", "web", "0.02")]);
     assert_snapshot!(show_in(&stands("shop", true, "eu"), &both, true), @r"
     in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
-    left out of in: what is for other namespaces (staging): 1
+    skipped from in: recommendations for other namespaces (staging): 1
     ");
-    assert_snapshot!(show_in(&stands("mail", true, "eu"), &both, true), @"in has no recommendation for namespace mail, only for shop, staging: leave out -n, or name another one");
+    assert_snapshot!(show_in(&stands("mail", true, "eu"), &both, true), @"in has no recommendation for namespace mail, only for shop, staging: omit -n, or use one of those");
     assert_snapshot!(show_in(&stands("mail", false, "eu"), &both, true), @r"
     in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
     in:2 staging/deployment/web app=requests.cpu=20m [limits follow: ]
@@ -187,7 +187,7 @@ fn a_continuation_row_requires_container_validation() {
     let text = format!("{COLUMNS}\nshop,redis,Deployment,app,0.02,unset\n,,,server,0.8,unset\n");
     assert_snapshot!(show_in(&stands("shop", false, "eu"), &text, true), @"in:2 shop/deployment/redis app=requests.cpu=20m server=requests.cpu=800m [limits follow: ]");
     assert_snapshot!(show_in(&stands("shop", false, "eu"), &text, false), @r#"
-    in:3:1: container "server" may be one of another workload named "redis": this table leaves the kind out; use krr's csv-raw
+    in:3:1: container "server" may belong to another workload named "redis": this table omits the kind; use krr's csv-raw
       |
     3 | ,,,server,0.8,unset
       | ^
@@ -201,9 +201,9 @@ fn an_unusable_vpa_does_not_block_others() {
     let kruise = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, name: db}}\n";
     assert_snapshot!(show(&list(&format!("{young}- {}\n{kruise}", AUTOSCALER.replace('\n', " ")))), @r#"
     in:7 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [limits follow: app]
-    left out of in: 2 entries: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized); deployment/new (its VerticalPodAutoscaler has no recommendation in its status yet: the recommender needs time)
+    skipped from in: 2 entries: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized); deployment/new (its VerticalPodAutoscaler has no recommendation in its status yet)
     "#);
-    assert_snapshot!(show(&list(kruise)), @r#"in has what cannot be used: 1 entry: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized)"#);
+    assert_snapshot!(show(&list(kruise)), @r#"in has unusable entries: 1 entry: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized)"#);
 }
 
 /// A report of 5,000 annotated workloads is about 20 MB, most of which the parser skips.

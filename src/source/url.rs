@@ -17,9 +17,9 @@ const MAX_REDIRECTS: usize = 5;
 
 #[derive(Debug, thiserror::Error)]
 pub enum UrlError {
-    #[error("{url} is not an address that can be read: {why}")]
+    #[error("{url} is not a valid URL: {why}")]
     Malformed { url: String, why: String },
-    #[error("{url} is not read: use https, or http on this machine only")]
+    #[error("{url} is not allowed: use https, or http for localhost only")]
     Scheme { url: String },
     #[error("cannot get {url} ({why})")]
     Unreachable {
@@ -28,9 +28,9 @@ pub enum UrlError {
         #[source]
         source: reqwest::Error,
     },
-    #[error("{url} answered {status}: check the address, and whether it needs a login")]
+    #[error("{url} answered {status}: check the URL, and whether it requires authentication")]
     Status { url: String, status: String },
-    #[error("{url} answered with a web page, not a recommendation: use the address of the file itself")]
+    #[error("{url} answered with a web page, not a recommendation: use the URL of the raw file")]
     Html { url: String },
 }
 
@@ -142,12 +142,12 @@ async fn body(mut response: Response, name: &str) -> Result<String, SourceError>
 
 fn reason(error: &reqwest::Error) -> &'static str {
     if error.is_timeout() {
-        "no whole answer within 30 s"
+        "timed out after 30s"
     } else if error.is_redirect() {
-        "it redirects too often, or to an address that is not https"
+        "too many redirects, or a redirect to a non-https URL"
     } else if error.is_connect() {
-        "no connection"
+        "connection failed"
     } else {
-        "the answer broke off"
+        "the response was interrupted"
     }
 }

@@ -64,7 +64,7 @@ pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>),
     let keys = data.keys().filter(|key| number(key).is_some()).cloned().collect::<Vec<_>>();
     // A valid record has at least one entry.
     if keys.is_empty() && !data.contains_key(FOLDED) {
-        return Err("it holds no entry".to_owned());
+        return Err("it has no entries".to_owned());
     }
     let appends = keys
         .iter()
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_damaged_record_is_never_read_as_an_empty_one() {
-        assert_eq!(decode(&BTreeMap::new()).unwrap_err(), "it holds no entry");
+        assert_eq!(decode(&BTreeMap::new()).unwrap_err(), "it has no entries");
         let cut = pack(&append(SCHEMA))[..20].to_vec();
         assert!(decode(&BTreeMap::from([(key(1), cut)])).unwrap_err().starts_with("key e00000001: not gzip"));
         let newer = BTreeMap::from([(key(1), pack(&append(SCHEMA + 1)))]);

@@ -67,7 +67,7 @@ pub(super) async fn hold(
             change(store, subject, version, &json!({"spec": spec})).await
         }
     };
-    let lease = written.map_err(|error| match (claim, unwritten("cannot take the lease", &error)) {
+    let lease = written.map_err(|error| match (claim, unwritten("cannot acquire the lease", &error)) {
         // A JSON patch test failed: the lease is held, or belongs to a deleted workload of the same name.
         (Claim::Free, StoreError::Denied { reason, .. }) => StoreError::Conflict { what: reason },
         (_, error) => error,

@@ -68,7 +68,7 @@ impl Subject {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StoreError {
     /// A concurrent write.
-    #[error("{what} was changed by somebody else")]
+    #[error("{what} was modified concurrently")]
     Conflict { what: String },
     /// A permission is missing.
     #[error("{operation}: {reason}")]

@@ -339,7 +339,7 @@ async fn a_refresh_rejects_a_changed_server() {
     let error = connection.reconnect().await.unwrap_err();
     assert!(matches!(error, ConnectError::ServerChanged { .. }));
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
-    assert!(explain(&error).contains("now leads to https://other:6443"), "{}", explain(&error));
+    assert!(explain(&error).contains("now points to https://other:6443"), "{}", explain(&error));
 }
 
 /// Connects with `script` as the credential plugin.

@@ -328,7 +328,12 @@ const CERTIFICATE: &str = "client-certificate: ann.crt, client-key: ann.key";
 )]
 #[case::cluster_flag(TLS, "token: t", "--cluster plain", "http")]
 #[tokio::test(flavor = "multi_thread")]
-async fn credentials_match_kubectl(#[case] cluster: &str, #[case] user: &str, #[case] args: &str, #[case] expected: &str) {
+async fn credentials_match_kubectl(
+    #[case] cluster: &str,
+    #[case] user: &str,
+    #[case] args: &str,
+    #[case] expected: &str,
+) {
     let user = if user == "{}" { "{}".to_owned() } else { format!("{{{user}}}") };
     let config = format!(
         "{{apiVersion: v1, kind: Config, current-context: c, contexts: [{{name: c, context: {{cluster: one, user: ann}}}}],

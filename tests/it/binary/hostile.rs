@@ -44,13 +44,13 @@ fn many() -> Vec<u8> {
     &["file.yaml:8:11", "pause: more than a year"])]
 #[case::wrong_kind(b"apiVersion: v1\nkind: Secret\ndata: {token: aGVsbG8=}\n", &["file.yaml:", "Secret"])]
 #[case::too_large(&vec![b'#'; 257 << 20], &["file.yaml is 257.0 MiB: a recommendation file may be at most 256 MiB"])]
-#[case::alias_bomb(&bomb(), &["file.yaml:", "its aliases repeat too much"])]
+#[case::alias_bomb(&bomb(), &["file.yaml:", "too much alias expansion"])]
 #[case::a_hundred_thousand_containers(&many(), &["names 100000 containers: at most 256 are allowed"])]
 #[case::nul(&with("  containers: \0\n"), &["file.yaml is not a text file: line 5 is neither"])]
 #[case::escapes(&with("  \"\x1b[2Jcontainers\": 1\n"), &["file.yaml:5:", "\\u{1b}"])]
 #[case::escaped_escapes(&with("  \"\\e[2J\\u202econtainers\": 1\n"), &["file.yaml:5:3", "\\u{1b}[2J"])]
 #[case::binary(&[0xff, 1, 0, 1, 2], &["file.yaml is not a text file: line 1 is neither UTF-8 nor UTF-16; save it as UTF-8"])]
-#[case::empty(b"", &["file.yaml holds no recommendation"])]
+#[case::empty(b"", &["file.yaml contains no recommendation"])]
 #[case::web_page(b"<!DOCTYPE html><html>\n", &["file.yaml:1:1"])]
 #[case::name_with_escapes(&with("  containers:\n  - name: \"a\\e[31m\"\n    requests: {cpu: 1}\n"), &["file.yaml:6:", "\\u{1b}[31m"])]
 fn files(#[case] content: &[u8], #[case] words: &[&str]) {
@@ -67,10 +67,10 @@ fn files(#[case] content: &[u8], #[case] words: &[&str]) {
     "https://ann:hunter2@127.0.0.1:1/x.yaml?sig=hunter3",
     "cannot get https://127.0.0.1:1/x.yaml?..."
 )]
-#[case::no_host("http://ann:hunter2@:x/", "is not an address that can be read")]
+#[case::no_host("http://ann:hunter2@:x/", "is not a valid URL")]
 #[case::slash_forgotten("https//ann:hunter2@example.com/x", "https//...@example.com/x does not exist")]
-#[case::plain_http("http://ann:hunter2@example.com/x", "http://example.com/x is not read: use https")]
-#[case::another_scheme("ftp://ann:hunter2@example.com/x", "ftp://example.com/x is not read: use https")]
+#[case::plain_http("http://ann:hunter2@example.com/x", "http://example.com/x is not allowed: use https")]
+#[case::another_scheme("ftp://ann:hunter2@example.com/x", "ftp://example.com/x is not allowed: use https")]
 #[case::endless("/dev/zero", "/dev/zero is more than 256.0 MiB")]
 fn sources(#[case] source: &str, #[case] words: &str) {
     let desk = Desk::new();
@@ -89,7 +89,7 @@ fn a_blocked_pipe_prints_a_notice() {
     let mut child = desk.command(&["revision", "-f", "pipe", "-n", "shop"]).spawn().unwrap();
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(child.stderr.take().unwrap()), &mut line).unwrap();
-    assert_eq!(line, "waiting for pipe: it has not been written to its end yet (Ctrl-C gives up)\n");
+    assert_eq!(line, "waiting for pipe: no end of input yet (press Ctrl-C to cancel)\n");
     // A late writer is still read.
     std::fs::write(&pipe, with("  containers:\n  - name: app\n    requests: {cpu: 1}\n")).unwrap();
     assert!(child.wait_with_output().unwrap().status.success());
@@ -160,7 +160,7 @@ fn names_cannot_escape_the_request_path(#[case] verb: &str) {
 
 #[rstest]
 #[case::folder("folder", "kubeconfig folder is a directory, not a file")]
-#[case::empty("empty", "no context is chosen in empty")]
+#[case::empty("empty", "no current context is set in empty")]
 #[case::garbage("garbage", "cannot read kubeconfig garbage")]
 #[case::nul("nul", "kubeconfig nul is not valid: unexpected character")]
 #[case::absent("absent", "kubeconfig absent does not exist")]
@@ -178,7 +178,7 @@ fn kubeconfigs(#[case] name: &str, #[case] words: &str) {
     );
     for command in [&["status"][..], &["check"], &["rollout", "deploy/web", "--set=a=requests.cpu=1", "--yes"]] {
         let ended = desk.run(&[command, &["--kubeconfig", name]].concat());
-        ended.refused(2, &[words, "hint: name another file with --kubeconfig"]);
+        ended.refused(2, &[words, "hint: specify another file with --kubeconfig"]);
         assert!(!ended.stderr.contains("hunter"), "{}", ended.stderr);
     }
 }

@@ -45,8 +45,8 @@ async fn a_tool_leaves_to_an_autoscaler_what_it_measures() {
     assert_eq!(planned.code, Some(0), "{planned:?}");
     assert_eq!(
         planned.stderr,
-        "left out of vpa.yaml:1: app: requests.cpu 250m, because ScaledObject \"web-load\" scales deployment/web on it; to \
-         change it all the same: kubectl kapr plan deployment/web -n shop --set app=requests.cpu=250m\n"
+        "skipped from vpa.yaml:1: app: requests.cpu 250m, because ScaledObject \"web-load\" scales deployment/web on it; to \
+         change it anyway: kubectl kapr plan deployment/web -n shop --set app=requests.cpu=250m\n"
     );
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     assert_eq!(plan["target"], json!({"app": {"requests": {"memory": "96Mi"}, "limits": {"memory": "192Mi"}}}));

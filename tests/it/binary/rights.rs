@@ -14,7 +14,7 @@ async fn budgets_have_to_be_readable_where_containers_restart() {
     cluster.sandbox.deny(vec![Denied::new("list", "policy", "poddisruptionbudgets", "")]);
     let checked = desk.run(&["check", "-n", "shop"]);
     assert_eq!(checked.code, Some(0), "{checked:?}");
-    assert!(checked.stdout.contains("without it no pod is resized whose containers restart"), "{}", checked.stdout);
+    assert!(checked.stdout.contains("without it, resizes that restart containers are refused"), "{}", checked.stdout);
     desk.run(&ROLLOUT).refused(7, &["would restart", "cannot be read", "poddisruptionbudgets", "kind: RoleBinding"]);
     cluster.is_untouched();
 }
@@ -57,9 +57,9 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
     let checked = desk.run(&["check", "-n", "shop"]);
     assert_eq!(checked.code, Some(7));
     for words in [
-        "✖ no right to patch pods/resize",
-        "✖ no right to create leases.coordination.k8s.io",
-        "‼ no right to list poddisruptionbudgets.policy",
+        "✖ no permission to patch pods/resize",
+        "✖ no permission to create leases.coordination.k8s.io",
+        "‼ no permission to list poddisruptionbudgets.policy",
         "resources: [\"pods/resize\"]\n  verbs: [\"patch\"]",
         "kind: RoleBinding",
         "namespace: shop",

@@ -35,7 +35,7 @@ const JSON: &str = "Content-Type: application/json";
 #[rstest]
 #[case::login_page(
     http("200 OK", "Content-Type: text/html; charset=utf-8", "<html>\x1b[2J"),
-    "answered GET /version with a web page (HTTP 200 OK): a proxy or a login page is in the way"
+    "answered GET /version with a web page (HTTP 200 OK): a proxy or login page intercepted the request"
 )]
 #[case::login_page_in_capitals(
     http("502 Bad Gateway", "Content-Type: Text/HTML", "<html>"),
@@ -44,13 +44,13 @@ const JSON: &str = "Content-Type: application/json";
 #[case::login_page_without_type(http("200 OK", "X: y", "\n <!DOCTYPE html>"), "with a web page (HTTP 200 OK)")]
 #[case::redirect(
     http("302 Found", "Location: https://login.example/?session=hunter2", ""),
-    "with a redirect (HTTP 302): a login page is in the way, or this is not the address of an API server"
+    "with a redirect (HTTP 302): a login page intercepted the request, or this is not an API server"
 )]
 #[case::other_json(http("200 OK", JSON, "{\"hello\":1}"), "is this the address of an API server?")]
-#[case::cut(http("200 OK", JSON, "{\"major\":\"1"), "the answer ends in the middle")]
+#[case::cut(http("200 OK", JSON, "{\"major\":\"1"), "the response is truncated")]
 #[case::no_text(
     http("200 OK", JSON, "{\"major\":\"\\u001b[2J\",\"minor\":\"\u{202e}\",\"gitVersion\":\"x\"}"),
-    "no version of Kubernetes"
+    "not a Kubernetes version"
 )]
 #[case::another_protocol(b"SSH-2.0-OpenSSH_9.9\r\n".to_vec(), "the connection to the API server")]
 #[case::nothing(Vec::new(), "the connection to the API server")]
@@ -107,5 +107,5 @@ fn a_version_cannot_draw_on_the_terminal() {
     assert!(checked.stdout.contains("server version v1.37.2\n"), "{}", checked.stdout);
     super::process::harmless(&checked.stdout);
     // A response that is not an access review must not be reported as a denial.
-    assert!(!checked.stdout.contains("no right to"), "{}", checked.stdout);
+    assert!(!checked.stdout.contains("no permission to"), "{}", checked.stdout);
 }

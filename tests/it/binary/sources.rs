@@ -33,12 +33,12 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     assert_eq!(planned.code, Some(0), "{planned:?}");
     // The limit stays at twice the request.
     assert!(planned.stdout.contains("201326592") || planned.stdout.contains("192Mi"), "{}", planned.stdout);
-    assert_eq!(planned.stderr, "left out of vpa/web:1: containers that deployment/web does not have: istio-proxy\n");
+    assert_eq!(planned.stderr, "skipped from vpa/web:1: containers that deployment/web does not have: istio-proxy\n");
     desk.put("vpa.yaml", AUTOSCALER);
     assert_eq!(run(&["plan", "-f", "vpa.yaml", "-o", "json"]).stdout, planned.stdout);
     run(&["plan", "--from", "vpa/api"]).refused(7, &["VerticalPodAutoscaler \"api\" not found in namespace \"shop\""]);
     run(&["plan", "--from", "web"]).refused(2, &["write vpa/NAME"]);
-    run(&["revision", "--from", "vpa/web"]).refused(2, &["this command does without"]);
+    run(&["revision", "--from", "vpa/web"]).refused(2, &["this command runs offline"]);
     let set = ["--set", "app=requests.cpu=1"];
     run(&[&["rollout", "deploy/web", "--follow"], &set[..]].concat()).refused(2, &["--follow needs a source"]);
     cluster.is_untouched();

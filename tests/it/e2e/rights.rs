@@ -53,7 +53,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
     bind(&place, "mia");
     let mia = "--as=mia";
     let checked = place.kapr(&["check", mia]).expect(0);
-    assert!(checked.stdout.contains("every right that a rollout in namespace"), "{}", checked.stdout);
+    assert!(checked.stdout.contains("every permission that a rollout in namespace"), "{}", checked.stdout);
     assert!(!checked.stdout.contains('✖'), "{}", checked.stdout);
     place.kapr(&["plan", "deploy/web", "--set", SET, "--exit-code", mia]).expect(10);
     place.rollout("web", SET, &["--dry-run=server", mia, "-o=json"]).expect(0);
@@ -83,16 +83,13 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn check_grants_what_the_built_in_roles_lack(
-    #[values(V1_38)] version: Version,
-    #[values("edit", "admin")] role: &str,
-) {
+fn check_grants_what_the_built_in_roles_lack(#[values(V1_38)] version: Version, #[values("edit", "admin")] role: &str) {
     let place = Place::open(version, role);
     place.start(&deployment("web", 2), 2);
     place.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=eve"]);
     wait_allowed(&place, "eve", true, &["list", "pods"]);
     let checked = place.kapr(&["check", "--as=eve"]).expect(7);
-    assert!(checked.stdout.contains("✖ no right to patch pods/resize"), "{}", checked.stdout);
+    assert!(checked.stdout.contains("✖ no permission to patch pods/resize"), "{}", checked.stdout);
     assert_eq!(checked.stdout.matches('✖').count(), 1, "{}", checked.stdout);
     let grant = place.kapr(&["check", "--as=eve", "--grant"]).stdout;
     assert!(checked.stdout.contains(&grant), "{}", checked.stdout);

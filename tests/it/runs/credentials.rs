@@ -85,7 +85,9 @@ async fn rotated(from: From, new: &str, accepted: &'static str) -> (Stage, RunRe
 
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_continues_with_rotated_credentials(#[values(From::Kubeconfig, From::TokenFile, From::Plugin)] from: From) {
+async fn a_run_continues_with_rotated_credentials(
+    #[values(From::Kubeconfig, From::TokenFile, From::Plugin)] from: From,
+) {
     let (stage, result, _) = rotated(from, "new", "new").await;
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
