@@ -71,19 +71,19 @@ impl CommandError {
     /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters.
     pub fn render(&self, columns: usize) -> String {
         let mut text = String::from("error: ");
-        let mut said = String::new();
+        let mut printed = String::new();
         for (at, cause) in self.error.chain().enumerate() {
             let cause = cause.to_string();
             // Skip a cause that an outer message already contains.
-            if at > 0 && said.contains(&cause) {
+            if at > 0 && printed.contains(&cause) {
                 continue;
             }
             let separator = if at == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
-            let picture = self.error.is::<SourceError>();
-            let shown = if picture { lines(&cause) } else { clean(&cause).into_owned() };
+            let has_snippet = self.error.is::<SourceError>();
+            let shown = if has_snippet { lines(&cause) } else { clean(&cause).into_owned() };
             let _ = write!(text, "{separator}{shown}");
-            said.push_str(&cause);
+            printed.push_str(&cause);
         }
         text.push('\n');
         for hint in &self.hints {

@@ -18,11 +18,11 @@ pub(super) struct Altered {
 
 pub(super) fn altered(pod: &PodView, resize: &Resize) -> Option<Altered> {
     // If another client also wrote to the pod, only the keys in this patch are compared.
-    let is_alone = pod.generation <= resize.generation + 1;
+    let is_only_write = pod.generation <= resize.generation + 1;
     resize.expected.iter().find_map(|(name, expected)| {
         let has = pod.containers.get(name.as_str())?.desired;
-        let asked = resize.changes.get(name).copied().unwrap_or_default();
-        let differs = |key: &Key| has.get(*key) != expected.get(*key) && (is_alone || asked.get(*key).is_some());
+        let patched = resize.changes.get(name).copied().unwrap_or_default();
+        let differs = |key: &Key| has.get(*key) != expected.get(*key) && (is_only_write || patched.get(*key).is_some());
         let key = Key::ALL.into_iter().find(differs)?;
         Some(Altered { container: name.clone(), key, has: has.get(key), expected: expected.get(key) })
     })
@@ -35,19 +35,21 @@ impl Altered {
         self.expected.is_none() && self.has.is_some() && defaults.get(self.key) == self.has
     }
 
-    /// Describes the mutation. `who` names its likely source.
-    pub(super) fn told(&self, mode: WriteMode, who: &str) -> String {
+    /// Describes the mutation. `mutator` names its likely source.
+    pub(super) fn told(&self, mode: WriteMode, mutator: &str) -> String {
         let Self { container, key, has, expected } = self;
         let show = |value: &Option<u64>| value.map_or_else(|| "none".to_owned(), |value| key.exact(value));
         let (is, wanted) = (show(has), show(expected));
         match (mode, expected) {
             (WriteMode::DryRun, None) => {
-                format!("{who} would add {key}={is} to container {container}, which cannot be removed")
+                format!("{mutator} would add {key}={is} to container {container}, which cannot be removed")
             }
             (WriteMode::DryRun, Some(_)) => {
-                format!("container {container} {key} would become {is}, not {wanted}: {who} changes it")
+                format!("container {container} {key} would become {is}, not {wanted}: {mutator} changes it")
             }
-            (WriteMode::Real, _) => format!("container {container} {key} became {is}, not {wanted}: {who} changed it"),
+            (WriteMode::Real, _) => {
+                format!("container {container} {key} became {is}, not {wanted}: {mutator} changed it")
+            }
         }
     }
 }

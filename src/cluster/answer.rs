@@ -90,10 +90,10 @@ mod tests {
 
     #[rstest]
     fn a_policy_denial_is_recognized_with_any_code(#[values(403, 413, 422)] code: u16) {
-        let said =
+        let denial =
             "ValidatingAdmissionPolicy 'team' with binding 'team' denied request: every object needs the label team";
-        let details = json!({"name": "x", "kind": "configmaps", "causes": [{"message": said}]});
-        let words = format!("configmaps \"x\" is forbidden: {said}");
+        let details = json!({"name": "x", "kind": "configmaps", "causes": [{"message": denial}]});
+        let words = format!("configmaps \"x\" is forbidden: {denial}");
         assert_eq!(Meaning::of(&status(code, &words, &details)), Meaning::Denied);
     }
 

@@ -28,12 +28,12 @@ impl Comeback {
     }
 
     /// Records a response and returns whether it is a 401 or 403 within the grace period.
-    pub(super) fn is_early(&self, answer: StatusCode) -> bool {
+    pub(super) fn is_early(&self, status: StatusCode) -> bool {
         let mut server = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Server::Away = *server {
             *server = Server::Back(Instant::now());
         }
-        matches!(answer.as_u16(), 401 | 403) && matches!(*server, Server::Back(at) if at.elapsed() < READS_ROLES)
+        matches!(status.as_u16(), 401 | 403) && matches!(*server, Server::Back(at) if at.elapsed() < READS_ROLES)
     }
 }
 

@@ -107,8 +107,8 @@ fn sentence(status: &kube::core::Status) -> String {
 pub fn credentials(error: &AuthError) -> String {
     match error {
         AuthError::AuthExecRun { cmd, out } => {
-            let said = String::from_utf8_lossy(&out.stderr);
-            let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no output");
+            let detail = String::from_utf8_lossy(&out.stderr);
+            let last = detail.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no output");
             format!("credential plugin \"{cmd}\" failed ({}): {}", out.status, one_line(last))
         }
         AuthError::AuthExecStart(source) => format!("the credential plugin cannot be started: {source}"),
@@ -122,9 +122,9 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut text = one_line(&error.to_string());
     let mut next = error.source();
     while let Some(cause) = next {
-        let said = one_line(&cause.to_string());
-        if !text.contains(&said) {
-            text = format!("{text}: {said}");
+        let detail = one_line(&cause.to_string());
+        if !text.contains(&detail) {
+            text = format!("{text}: {detail}");
         }
         next = cause.source();
     }

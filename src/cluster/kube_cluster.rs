@@ -192,12 +192,12 @@ impl Cluster for KubeCluster {
                 let answer = match pod.as_ref().and_then(|pod| altered(pod, resize)) {
                     Some(found) => {
                         let range = limit_ranges::read(&self.read, namespace).await.unwrap_or_default();
-                        let who = if found.is_default_of(&range) {
+                        let mutator = if found.is_default_of(&range) {
                             "a LimitRange".to_owned()
                         } else {
                             who_changes_a_resize(&self.read).await
                         };
-                        ResizeAnswer::Altered { message: found.told(mode, &who) }
+                        ResizeAnswer::Altered { message: found.told(mode, &mutator) }
                     }
                     None => ResizeAnswer::Accepted,
                 };
@@ -234,8 +234,8 @@ impl Cluster for KubeCluster {
         let budgets = budgets.items.into_iter().filter(covers).map(|budget| {
             let name = budget.metadata.name.unwrap_or_default();
             let status = budget.status.unwrap_or_default();
-            let mut said = status.conditions.into_iter().flatten().map(|condition| condition.message);
-            if let Some(message) = said.find(|words| words.ends_with("does not implement the scale subresource")) {
+            let mut messages = status.conditions.into_iter().flatten().map(|condition| condition.message);
+            if let Some(message) = messages.find(|words| words.ends_with("does not implement the scale subresource")) {
                 return (0, Budget::Hopeless { name, message });
             }
             // A budget whose controller has not spoken yet allows nothing.

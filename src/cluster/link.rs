@@ -202,20 +202,20 @@ impl Link {
         }
         let generation = self.current().generation;
         let again = copy(&request);
-        let answer = self.bounded(mode, request).await?;
-        if answer.status() == StatusCode::UNAUTHORIZED
+        let response = self.bounded(mode, request).await?;
+        if response.status() == StatusCode::UNAUTHORIZED
             && let Some(again) = again
             && apart(Arc::clone(self).renew_after_refusal(generation)).await??
         {
             // An unauthenticated request has no effect, so resending is safe for every verb.
-            let answer = self.bounded(mode, again).await?;
-            if answer.status() == StatusCode::UNAUTHORIZED {
+            let response = self.bounded(mode, again).await?;
+            if response.status() == StatusCode::UNAUTHORIZED {
                 let link = Arc::clone(self);
                 apart(async move { *link.renewal.lock().await = Some(Instant::now()) }).await?;
             }
-            return Ok(answer);
+            return Ok(response);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn has_ended(&self) -> bool {
@@ -259,8 +259,8 @@ impl Link {
     async fn bounded(&self, mode: Mode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         if is_stream(&request) {
-            let answer = self.send(request).await?;
-            return self.refuse_web_page(answer, &method, &path);
+            let response = self.send(request).await?;
+            return self.refuse_web_page(response, &method, &path);
         }
         let Some(limit) = self.request_timeout else {
             return self.whole(mode, request, None).await;
@@ -273,7 +273,7 @@ impl Link {
                 let (server, method) = (self.server.clone(), method.to_string());
                 Err(CallError::Timeout { server, method, path, after: limit }.into())
             }
-            answer = self.whole(mode, request, Some(deadline)) => answer,
+            response = self.whole(mode, request, Some(deadline)) => response,
         }
     }
 
@@ -283,17 +283,17 @@ impl Link {
         mut request: Request<Body>,
         deadline: Option<Instant>,
     ) -> Result<Response<Body>, BoxError> {
-        let waits = !is_first(&request);
-        let repeats = mode == Mode::Read && (request.method() == Method::GET || stores_nothing(&request));
+        let is_limited = !is_first(&request);
+        let is_idempotent = mode == Mode::Read && (request.method() == Method::GET || stores_nothing(&request));
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let again = copy(&request).filter(|_| repeats && attempt < READ_ATTEMPTS);
+            let again = copy(&request).filter(|_| is_idempotent && attempt < READ_ATTEMPTS);
             let once = Box::pin(self.once(request));
             // Queueing counts toward the deadline, so a stale request is never sent.
-            let outcome = if waits { self.turns.of(repeats, once).await } else { once.await };
+            let outcome = if is_limited { self.turns.of(is_idempotent, once).await } else { once.await };
             let pause = match &outcome {
-                Ok(answer) if is_passing(answer.status()) => retry_pause(answer.headers(), attempt),
+                Ok(response) if is_passing(response.status()) => retry_pause(response.headers(), attempt),
                 // An unreachable server is reported immediately; a broken connection is retried.
                 Err(error)
                     if matches!(error.downcast_ref(), Some(CallError::Lost { .. } | CallError::Starting { .. })) =>
@@ -316,12 +316,12 @@ impl Link {
     /// Makes one attempt and reads the whole response body.
     async fn once(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-        let answer = self.send(request).await?;
-        let answer = self.refuse_web_page(answer, &method, &path)?;
-        if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return Ok(answer);
+        let response = self.send(request).await?;
+        let response = self.refuse_web_page(response, &method, &path)?;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(response);
         }
-        let (parts, body) = answer.into_parts();
+        let (parts, body) = response.into_parts();
         let lost = |reason: String| {
             let (server, method, path) = (self.server.clone(), method.to_string(), path.clone());
             CallError::Lost { server, method, path, reason }
@@ -353,13 +353,13 @@ impl Link {
                 latency,
             });
         }
-        let answer = result.map_err(|error| self.call_error(error, &method, uri.path()))?;
-        if self.comeback.is_early(answer.status()) {
+        let response = result.map_err(|error| self.call_error(error, &method, uri.path()))?;
+        if self.comeback.is_early(response.status()) {
             return Err(CallError::Starting { server: self.server.clone() }.into());
         }
-        self.note_date(answer.headers(), sent_at, latency);
-        self.note_warnings(answer.headers());
-        Ok(answer)
+        self.note_date(response.headers(), sent_at, latency);
+        self.note_warnings(response.headers());
+        Ok(response)
     }
 
     fn call_error(&self, error: kube::Error, method: &Method, path: &str) -> BoxError {
@@ -385,18 +385,23 @@ impl Link {
         CallError::Lost { server, method, path, reason }.into()
     }
 
-    fn refuse_web_page(&self, answer: Response<Body>, method: &Method, path: &str) -> Result<Response<Body>, BoxError> {
-        let status = answer.status();
+    fn refuse_web_page(
+        &self,
+        response: Response<Body>,
+        method: &Method,
+        path: &str,
+    ) -> Result<Response<Body>, BoxError> {
+        let status = response.status();
         if status.is_redirection() {
             // The location is not shown, because it may contain a session token.
             let (server, method, path) = (self.server.clone(), method.to_string(), path.to_owned());
             return Err(CallError::Redirect { server, method, path, status: status.as_u16() }.into());
         }
-        let kind = answer.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+        let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
         if kind.to_ascii_lowercase().starts_with("text/html") {
             return Err(self.web_page(status, method, path));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn web_page(&self, status: StatusCode, method: &Method, path: &str) -> BoxError {

@@ -44,11 +44,11 @@ impl Rooms {
             Some(shared) => shared.rooms(&names, detail).await.unwrap_or_default(),
             None => BTreeMap::new(),
         };
-        let who_leaves = detail == Detail::WhoLeaves;
-        let budgets = if who_leaves { budgets(client, namespace).await } else { Vec::new() };
-        let asked = futures::stream::iter(names).map(|name| {
+        let is_preemption = detail == Detail::WhoLeaves;
+        let budgets = if is_preemption { budgets(client, namespace).await } else { Vec::new() };
+        let requested = futures::stream::iter(names).map(|name| {
             let known = known.remove(&name);
-            let question = (Arc::clone(&name), detail, who_leaves.then(|| namespace.to_owned()));
+            let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
             let room = room(client, namespace, name, &budgets, detail);
             // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
             let copy = move |room: &NodeRoom| (room.sees_all || detail == Detail::Size).then(|| room.clone());
@@ -56,10 +56,10 @@ impl Rooms {
                 if known.is_some() {
                     return known;
                 }
-                self.recent.ask(question, A_MOMENT, copy, async { room.await.ok_or(()) }).await.ok()
+                self.recent.ask(cache_key, A_MOMENT, copy, async { room.await.ok_or(()) }).await.ok()
             }
         });
-        asked.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
+        requested.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
     }
 }
 
@@ -139,15 +139,16 @@ pub(super) fn tenant(pod: &SeenPod, budgets: &[PodDisruptionBudget]) -> Option<T
         return None;
     }
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let waits = conditions.iter().any(|c| &*c.kind == "PodResizePending" && c.reason.as_deref() == Some("Deferred"));
+    let is_deferred =
+        conditions.iter().any(|c| &*c.kind == "PodResizePending" && c.reason.as_deref() == Some("Deferred"));
     let requests = |block: &Option<Block>| block.as_ref().map(|block| block.resources().requests).unwrap_or_default();
     let block = |container: &Container, all: Option<&Vec<ContainerStatus>>| {
         let status = all.into_iter().flatten().find(|status| status.name == container.name);
-        let asked = requests(&container.resources);
+        let requested = requests(&container.resources);
         let granted = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
         let has = status.map(|status| requests(&status.resources));
         let given = granted.unwrap_or_default().with(has.unwrap_or_default(), u64::max);
-        let requests = if waits && !given.is_empty() { given } else { asked.with(given, u64::max) };
+        let requests = if is_deferred && !given.is_empty() { given } else { requested.with(given, u64::max) };
         Resources { requests, limits: Amounts::default() }
     };
     let (statuses, init) = status
@@ -158,14 +159,14 @@ pub(super) fn tenant(pod: &SeenPod, budgets: &[PodDisruptionBudget]) -> Option<T
     let main = spec.containers.iter().flatten().map(|container| (ContainerRole::Regular, block(container, statuses)));
     let together = footprint(before.chain(main)).requests;
     let own = requests(&spec.resources);
-    let asked = Amounts { cpu: own.cpu.or(together.cpu), memory: own.memory.or(together.memory) };
+    let requested = Amounts { cpu: own.cpu.or(together.cpu), memory: own.memory.or(together.memory) };
     let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();
     let meta = &pod.metadata;
     Some(Tenant {
         uid: PodUid::new(meta.uid.as_deref()?),
         name: format!("{}/{}", meta.namespace.as_deref()?, meta.name.as_deref()?).into(),
         priority: spec.priority.unwrap_or(0),
-        asks: asked.with(overhead, u64::saturating_add),
+        asks: requested.with(overhead, u64::saturating_add),
         since: status.and_then(|status| status.start_time),
         budgets: (0..budgets.len()).filter(|at| covers(&budgets[*at], meta)).collect(),
         is_coming: false,

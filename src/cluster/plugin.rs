@@ -17,15 +17,15 @@ use super::environment::{Environment, PluginMay};
 use super::explain;
 use super::link::Hook;
 
-/// Runs the user's plugin, if any, and replaces it with the credentials it prints. Returns their expiry time. `talks`
+/// Runs the user's plugin, if any, and replaces it with the credentials it prints. Returns their expiry time. `on_run`
 /// is called when the plugin starts (true) and exits (false).
 pub(super) async fn log_in(
     user: &mut AuthInfo,
     environment: &Environment,
-    talks: Option<&Hook<bool>>,
+    on_run: Option<&Hook<bool>>,
 ) -> Result<Option<Timestamp>, String> {
     let Some(exec) = user.exec.take() else { return Ok(None) };
-    let status = run(&exec, environment, talks).await?;
+    let status = run(&exec, environment, on_run).await?;
     let pem = |text: String| base64::engine::general_purpose::STANDARD.encode(text);
     match (status.client_certificate_data, status.client_key_data) {
         (Some(certificate), Some(key)) => {
@@ -44,11 +44,11 @@ pub(super) async fn log_in(
 struct Talk<'a>(Option<&'a Hook<bool>>);
 
 impl<'a> Talk<'a> {
-    fn begin(talks: Option<&'a Hook<bool>>) -> Self {
-        if let Some(hook) = talks {
+    fn begin(on_run: Option<&'a Hook<bool>>) -> Self {
+        if let Some(hook) = on_run {
             hook(&true);
         }
-        Self(talks)
+        Self(on_run)
     }
 }
 
@@ -79,7 +79,7 @@ fn name(exec: &ExecConfig) -> &str {
     exec.command.as_deref().unwrap_or_default()
 }
 
-async fn run(exec: &ExecConfig, environment: &Environment, talks: Option<&Hook<bool>>) -> Result<Status, String> {
+async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<bool>>) -> Result<Status, String> {
     let terminal = environment.plugin_may == PluginMay::Ask;
     let interactive = match exec.interactive_mode {
         Some(ExecInteractiveMode::Never) => false,
@@ -90,16 +90,16 @@ async fn run(exec: &ExecConfig, environment: &Environment, talks: Option<&Hook<b
     };
     let mut command = command(exec, interactive)?;
     command.stderr(if environment.plugin_may == PluginMay::KeepQuiet { Stdio::null() } else { Stdio::inherit() });
-    let talk = Talk::begin(talks);
+    let guard = Talk::begin(on_run);
     let child = command.spawn().map_err(|error| not_started(exec, &error))?;
-    let answer = child.wait_with_output().await;
-    drop(talk);
-    let answer = answer.map_err(|error| format!("credential plugin \"{}\" cannot be read: {error}", name(exec)))?;
-    if !answer.status.success() {
-        return Err(format!("credential plugin \"{}\" failed ({})", name(exec), answer.status));
+    let output = child.wait_with_output().await;
+    drop(guard);
+    let output = output.map_err(|error| format!("credential plugin \"{}\" cannot be read: {error}", name(exec)))?;
+    if !output.status.success() {
+        return Err(format!("credential plugin \"{}\" failed ({})", name(exec), output.status));
     }
     // client-go also accepts YAML, and some plugins rely on that. The output is secret and never appears in errors.
-    let credential: Result<ExecCredential, _> = serde_saphyr::from_slice(&answer.stdout);
+    let credential: Result<ExecCredential, _> = serde_saphyr::from_slice(&output.stdout);
     credential
         .ok()
         .and_then(|credential| credential.status)
@@ -213,7 +213,7 @@ mod tests {
     async fn the_terminal_is_reserved_while_the_plugin_runs() {
         let heard = Arc::new(Mutex::new(Vec::new()));
         let hear = Arc::clone(&heard);
-        let hook: Hook<bool> = Arc::new(move |talks: &bool| hear.lock().unwrap().push(*talks));
+        let hook: Hook<bool> = Arc::new(move |on_run: &bool| hear.lock().unwrap().push(*on_run));
         log_in(&mut user("exit 1"), &Environment::default(), Some(&hook)).await.unwrap_err();
         assert_eq!(*heard.lock().unwrap(), [true, false]);
 

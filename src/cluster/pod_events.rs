@@ -28,41 +28,41 @@ pub(super) enum Event {
 const LONGEST: usize = 16 << 20;
 
 pub(super) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: bool) -> Events {
-    let events = stream::try_unfold((body, BytesMut::new()), move |(mut body, mut held)| async move {
+    let events = stream::try_unfold((body, BytesMut::new()), move |(mut body, mut buffer)| async move {
         loop {
-            let event = if is_protobuf { frame(&mut held) } else { line(&mut held) };
+            let event = if is_protobuf { frame(&mut buffer) } else { line(&mut buffer) };
             if let Some(event) = event.map_err(kube::Error::SerdeError)? {
-                return Ok(Some((event, (body, held))));
+                return Ok(Some((event, (body, buffer))));
             }
             let Some(more) = body.try_next().await? else { return Ok(None) };
-            held.extend_from_slice(&more);
+            buffer.extend_from_slice(&more);
         }
     });
     events.boxed()
 }
 
 /// Decodes one frame, which starts with a four-byte length.
-fn frame(held: &mut BytesMut) -> Result<Option<Event>, Error> {
-    let Some(length) = held.first_chunk().map(|length| u32::from_be_bytes(*length)) else { return Ok(None) };
+fn frame(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
+    let Some(length) = buffer.first_chunk().map(|length| u32::from_be_bytes(*length)) else { return Ok(None) };
     let length = usize::try_from(length).ok().filter(|length| *length <= LONGEST);
     let end = 4 + length.ok_or_else(|| Error::custom("watch event is too large"))?;
-    if held.len() < end {
+    if buffer.len() < end {
         return Ok(None);
     }
-    let frame = held.split_to(end);
+    let frame = buffer.split_to(end);
     let (kind, object) = protobuf::event(&frame[4..]).map_err(Error::custom)?;
     Object::Protobuf(object).event(kind).map(Some)
 }
 
-fn line(held: &mut BytesMut) -> Result<Option<Event>, Error> {
+fn line(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
     #[derive(Deserialize)]
     struct Line<'a> {
         r#type: &'a str,
         #[serde(borrow)]
         object: &'a RawValue,
     }
-    let Some(end) = memchr::memchr(b'\n', held) else { return Ok(None) };
-    let line = held.split_to(end + 1);
+    let Some(end) = memchr::memchr(b'\n', buffer) else { return Ok(None) };
+    let line = buffer.split_to(end + 1);
     let line = serde_json::from_slice::<Line<'_>>(&line)?;
     Object::Json(line.object.get()).event(line.r#type).map(Some)
 }

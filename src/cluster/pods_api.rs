@@ -91,11 +91,11 @@ impl PodsApi {
 
     async fn send(&self, mut request: Request<Vec<u8>>) -> kube::Result<Response<Body>> {
         request.headers_mut().insert(ACCEPT, EITHER);
-        let answer = self.client.send(request.map(Body::from)).await?;
-        if answer.status().is_client_error() || answer.status().is_server_error() {
-            return Err(kube::Error::Api(Unread::of(answer).await?.failure().boxed()));
+        let response = self.client.send(request.map(Body::from)).await?;
+        if response.status().is_client_error() || response.status().is_server_error() {
+            return Err(kube::Error::Api(Unread::of(response).await?.failure().boxed()));
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -107,8 +107,8 @@ fn is_protobuf(headers: &HeaderMap) -> bool {
 pub(super) struct Unread(Response<Bytes>);
 
 impl Unread {
-    async fn of(answer: Response<Body>) -> kube::Result<Self> {
-        let (parts, body) = answer.into_parts();
+    async fn of(response: Response<Body>) -> kube::Result<Self> {
+        let (parts, body) = response.into_parts();
         Ok(Self(Response::from_parts(parts, body.collect().await?.to_bytes())))
     }
 

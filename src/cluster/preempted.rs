@@ -33,10 +33,10 @@ pub(super) async fn preempted(
     {
         return Ok(events.iter().map(left).collect());
     }
-    let only = ListParams::default().fields(ONLY);
-    let events = match Api::<Event>::all(client.clone()).list(&only).await {
+    let params = ListParams::default().fields(ONLY);
+    let events = match Api::<Event>::all(client.clone()).list(&params).await {
         Err(kube::Error::Api(status)) if status.code == 403 => {
-            Api::<Event>::namespaced(client.clone(), namespace).list(&only).await
+            Api::<Event>::namespaced(client.clone(), namespace).list(&params).await
         }
         answer => answer,
     };
@@ -47,8 +47,8 @@ pub(super) async fn preempted(
 /// Whether one of `by` is the preemptor. It is the related object, and is named in `Preempted by pod UID on node …`.
 fn is_for(event: &Event, by: &BTreeSet<&str>) -> bool {
     let related = event.related.as_ref().and_then(|related| related.uid.as_deref());
-    let mut said = event.message.as_deref().unwrap_or_default().split_whitespace();
-    related.is_some_and(|uid| by.contains(uid)) || said.any(|word| by.contains(word))
+    let mut words = event.message.as_deref().unwrap_or_default().split_whitespace();
+    related.is_some_and(|uid| by.contains(uid)) || words.any(|word| by.contains(word))
 }
 
 fn left(event: &Event) -> (PodUid, String) {

@@ -27,26 +27,26 @@ impl<Q: Ord, A> Recent<Q, A> {
     /// Returns the cached value, or loads it. `copy` returns `None` for a value that must not be cached.
     pub async fn ask<E>(
         &self,
-        question: Q,
-        holds_for: Duration,
+        key: Q,
+        ttl: Duration,
         copy: impl Fn(&A) -> Option<A>,
         ask: impl Future<Output = Result<A, E>>,
     ) -> Result<A, E> {
-        let place = self.place(question);
+        let place = self.place(key);
         // If the server hangs, callers must not time out one after another.
         let Ok(mut kept) = timeout(SAME_QUESTION, place.lock()).await else { return ask.await };
         if let Some(answer) = kept.as_ref().filter(|kept| is_fresh(kept)).and_then(|(_, answer)| copy(answer)) {
             return Ok(answer);
         }
         let answer = ask.await?;
-        *kept = copy(&answer).map(|answer| (Instant::now() + holds_for, answer));
+        *kept = copy(&answer).map(|answer| (Instant::now() + ttl, answer));
         Ok(answer)
     }
 
-    fn place(&self, question: Q) -> Place<A> {
+    fn place(&self, key: Q) -> Place<A> {
         let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         places.retain(|_, place| place.try_lock().map_or(true, |kept| kept.as_ref().is_none_or(is_fresh)));
-        Arc::clone(places.entry(question).or_default())
+        Arc::clone(places.entry(key).or_default())
     }
 }
 

@@ -337,16 +337,17 @@ pub async fn user_name(client: &kube::Client) -> Result<String, Failure> {
 ///
 /// Names are content hashes, so applying a second grant does not replace the first.
 pub fn grant_yaml(rights: &[Right], namespace: &str, user: &str) -> String {
-    let (inside, outside): (Vec<Right>, Vec<Right>) = rights.iter().copied().partition(|right| right.namespaced);
+    let (namespaced, cluster_scoped): (Vec<Right>, Vec<Right>) =
+        rights.iter().copied().partition(|right| right.namespaced);
     let mut documents = Vec::new();
-    if !inside.is_empty() {
-        let name = grant_name(&inside, user);
-        documents.push(role("Role", &name, Some(namespace), &inside));
+    if !namespaced.is_empty() {
+        let name = grant_name(&namespaced, user);
+        documents.push(role("Role", &name, Some(namespace), &namespaced));
         documents.push(binding("Role", &name, Some(namespace), user));
     }
-    if !outside.is_empty() {
-        let name = grant_name(&outside, user);
-        documents.push(role("ClusterRole", &name, None, &outside));
+    if !cluster_scoped.is_empty() {
+        let name = grant_name(&cluster_scoped, user);
+        documents.push(role("ClusterRole", &name, None, &cluster_scoped));
         documents.push(binding("ClusterRole", &name, None, user));
     }
     documents.join("---\n")
@@ -355,7 +356,8 @@ pub fn grant_yaml(rights: &[Right], namespace: &str, user: &str) -> String {
 /// Generates `docs/rbac.yaml`, with one role per feature.
 pub fn reference_yaml() -> String {
     let rollout = rights_for(Purpose::Rollout);
-    let (inside, outside): (Vec<Right>, Vec<Right>) = rollout.into_iter().partition(|right| right.namespaced);
+    let (namespaced, cluster_scoped): (Vec<Right>, Vec<Right>) =
+        rollout.into_iter().partition(|right| right.namespaced);
     let mut text = String::from(
         "# The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.\n\
          # Bind kapr-rollout in each namespace where pods are resized:\n\
@@ -370,8 +372,8 @@ pub fn reference_yaml() -> String {
          # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n",
     );
     let roles = [
-        ("kapr-rollout", inside),
-        ("kapr-cluster", outside),
+        ("kapr-rollout", namespaced),
+        ("kapr-cluster", cluster_scoped),
         ("kapr-analyze", rights_for(Purpose::Analyze)),
         ("kapr-evict", rights_for(Purpose::Evict)),
         ("kapr-persist", rights_for(Purpose::Persist)),

@@ -45,12 +45,12 @@ pub(super) fn holds_for(request: &Request<Body>) -> Duration {
 }
 
 /// Clones a cacheable response: a success, a 404 or a 403.
-pub(super) fn copy(answer: &Response<Body>) -> Option<Response<Body>> {
-    if !answer.status().is_success() && !matches!(answer.status(), StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
+pub(super) fn copy(response: &Response<Body>) -> Option<Response<Body>> {
+    if !response.status().is_success() && !matches!(response.status(), StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
         return None;
     }
-    let mut copy = Response::new(answer.body().try_clone()?);
-    *copy.status_mut() = answer.status();
-    *copy.headers_mut() = answer.headers().clone();
+    let mut copy = Response::new(response.body().try_clone()?);
+    *copy.status_mut() = response.status();
+    *copy.headers_mut() = response.headers().clone();
     Some(copy)
 }

@@ -80,11 +80,11 @@ impl SharedPods {
     /// than the cache.
     pub(super) fn watch(&self, selector: &str, listed: &[PodView]) -> Option<BoxStream<'static, PodChange>> {
         let (tell, mut changes) = mpsc::unbounded_channel();
-        let is_told = self.seen.send_if_modified(|seen| {
+        let is_subscribed = self.seen.send_if_modified(|seen| {
             // A listed pod that is not in the cache may have been deleted since, and no event would follow.
             let is_cached = listed.iter().all(|pod| seen.pods.contains_key(&pod.uid));
-            let sees = is_plain(selector) && seen.is_listed && !seen.is_blind && is_cached;
-            if sees {
+            let can_serve = is_plain(selector) && seen.is_listed && !seen.is_blind && is_cached;
+            if can_serve {
                 let _ = tell.send(PodChange::Connected);
                 let _ = tell.send(PodChange::Listed(seen.picked(selector)));
                 for pod in listed {
@@ -93,10 +93,10 @@ impl SharedPods {
                 seen.readers.retain(|reader| !reader.tell.is_closed());
                 seen.readers.push(Reader { selector: selector.to_owned(), tell });
             }
-            sees
+            can_serve
         });
         let changes = stream::poll_fn(move |context| changes.poll_recv(context));
-        is_told.then(|| changes.boxed())
+        is_subscribed.then(|| changes.boxed())
     }
 }
 
@@ -163,9 +163,9 @@ impl Seen {
         }
     }
 
-    fn tell(&self, news: impl Fn(&Self, &Reader) -> Option<PodChange>) {
+    fn tell(&self, event_for: impl Fn(&Self, &Reader) -> Option<PodChange>) {
         for reader in &self.readers {
-            if let Some(change) = news(self, reader) {
+            if let Some(change) = event_for(self, reader) {
                 let _ = reader.tell.send(change);
             }
         }

@@ -43,9 +43,9 @@ impl ServerCertVerifier for Trust {
         let verify = |intermediates| {
             self.authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
         };
-        let judged = verify(intermediates);
-        if judged.is_ok() || !self.trusted.iter().any(|trusted| trusted == end_entity) {
-            return judged;
+        let result = verify(intermediates);
+        if result.is_ok() || !self.trusted.iter().any(|trusted| trusted == end_entity) {
+            return result;
         }
         match verify(&[]) {
             // The certificate is within its validity period and is trusted directly, so an unknown issuer or a CA flag
@@ -54,7 +54,7 @@ impl ServerCertVerifier for Trust {
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
                 Ok(ServerCertVerified::assertion())
             }
-            judged => judged,
+            result => result,
         }
     }
 

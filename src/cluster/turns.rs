@@ -43,11 +43,11 @@ impl Turns {
         // Acquire in this order, so that throttled reads do not hold permits that patches need.
         let _careful = if is_careful { self.careful.acquire().await.ok() } else { None };
         let _turn = self.all.acquire().await;
-        let answer = call.await?;
-        if is_read && answer.status() == StatusCode::TOO_MANY_REQUESTS {
+        let response = call.await?;
+        if is_read && response.status() == StatusCode::TOO_MANY_REQUESTS {
             *refused() = Some(Instant::now());
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 

@@ -35,21 +35,21 @@ struct Seen<V> {
 }
 
 impl<V: Clone + Send + Sync + 'static> Watched<V> {
-    pub fn of<K>(api: Api<K>, only: watcher::Config, view: fn(&K) -> Option<V>) -> Self
+    pub fn of<K>(api: Api<K>, config: watcher::Config, view: fn(&K) -> Option<V>) -> Self
     where
         K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
     {
-        Self::new(changes(api, only, move |object| Some((object.meta().uid.as_deref()?.into(), view(object)?))))
+        Self::new(changes(api, config, move |object| Some((object.meta().uid.as_deref()?.into(), view(object)?))))
     }
 
     /// Builds the cache from events that pair each object with its UID.
     pub(super) fn new(mut changes: BoxStream<'static, Change<(Box<str>, V)>>) -> Self {
-        let (tell, seen) = watch::channel(Seen { objects: BTreeMap::new(), is_sure: None });
+        let (sender, seen) = watch::channel(Seen { objects: BTreeMap::new(), is_sure: None });
         let mut reading = JoinSet::new();
         let read = async move {
             while let Some(change) = changes.next().await {
                 let is_final = matches!(change, Change::Blind { is_forbidden: true, .. });
-                tell.send_modify(|seen| seen.note(change));
+                sender.send_modify(|seen| seen.note(change));
                 if is_final {
                     return;
                 }
@@ -59,12 +59,12 @@ impl<V: Clone + Send + Sync + 'static> Watched<V> {
         Self { seen, begun: Instant::now(), _reading: reading }
     }
 
-    /// The objects that match `fits`. `None` if the cache may be stale.
-    pub async fn all(&self, fits: impl Fn(&V) -> bool) -> Option<Vec<V>> {
+    /// The objects that match `filter`. `None` if the cache may be stale.
+    pub async fn all(&self, filter: impl Fn(&V) -> bool) -> Option<Vec<V>> {
         let mut seen = self.seen.clone();
         let _ = timeout_at(self.begun + LISTS_WITHIN, seen.wait_for(|seen| seen.is_sure.is_some())).await;
         let seen = seen.borrow();
-        (seen.is_sure == Some(true)).then(|| seen.objects.values().filter(|one| fits(one)).cloned().collect())
+        (seen.is_sure == Some(true)).then(|| seen.objects.values().filter(|one| filter(one)).cloned().collect())
     }
 }
 

@@ -39,12 +39,12 @@ async fn answers(connection: &Connection, source: &PrometheusSource) -> Vec<Chec
     };
     let clock = SystemClock { correction: jiff::SignedDuration::ZERO };
     let before = clock.now();
-    let told = match server.time().await {
-        Ok(told) => told,
+    let server_time = match server.time().await {
+        Ok(server_time) => server_time,
         Err(error) => return vec![Check::warn(ID, clean(&error.to_string()).into_owned(), hint)],
     };
     let now = clock.now();
-    let skew = skew(told, before, now);
+    let skew = skew(server_time, before, now);
     let clocks = if skew > TOLERATED_SKEW {
         let text = format!("{source} answers, but its clock differs from this machine's by {}s", skew.as_secs());
         let hint = "synchronize the clocks: the skew is added to the settle time";

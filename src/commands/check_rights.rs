@@ -41,10 +41,10 @@ pub(super) async fn rights_group(
         // Permissions for an API that is not served are irrelevant.
         rights.retain(|right| !absent.contains(&right.group));
         match missing_rights(&connection.read, &connection.namespace, &rights).await {
-            Ok(lacking) => {
-                checks.extend(purpose_checks(purpose, &lacking, &connection.namespace));
+            Ok(denied) => {
+                checks.extend(purpose_checks(purpose, &denied, &connection.namespace));
                 if purpose == grant_for {
-                    missing.extend(lacking);
+                    missing.extend(denied);
                 }
             }
             Err(failure) => {
@@ -80,14 +80,14 @@ fn purpose_name(purpose: Purpose) -> &'static str {
 }
 
 /// For rollout, one check per resource with missing permissions. For an optional feature, a single check.
-fn purpose_checks(purpose: Purpose, lacking: &[Right], namespace: &str) -> Vec<Check> {
+fn purpose_checks(purpose: Purpose, denied: &[Right], namespace: &str) -> Vec<Check> {
     let name = purpose_name(purpose);
     let id = format!("rights-{name}");
-    let required: Vec<Right> = lacking.iter().copied().filter(|right| right.required).collect();
+    let required: Vec<Right> = denied.iter().copied().filter(|right| right.required).collect();
     if purpose == Purpose::Rollout {
         let all = format!("every permission that a rollout in namespace {namespace} needs");
         let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, all)).into_iter().collect();
-        checks.extend(by_resource(lacking).into_iter().map(|(text, right)| missing_check(&text, right)));
+        checks.extend(by_resource(denied).into_iter().map(|(text, right)| missing_check(&text, right)));
         return checks;
     }
     let hint = format!("`kubectl kapr check -n {namespace} --grant={name}` prints the RBAC manifests");
@@ -95,10 +95,10 @@ fn purpose_checks(purpose: Purpose, lacking: &[Right], namespace: &str) -> Vec<C
     if !required.is_empty() {
         let text = format!("you may not {name} in namespace {namespace}: no permission to {}", named(&required));
         vec![Check::warn(id, text, hint)]
-    } else if !lacking.is_empty() {
+    } else if !denied.is_empty() {
         let text = format!(
             "you may {name} in namespace {namespace}, but with limitations: no permission to {}",
-            named(lacking)
+            named(denied)
         );
         vec![Check::warn(id, text, hint)]
     } else {
@@ -143,8 +143,8 @@ mod tests {
 
     #[test]
     fn a_missing_required_permission_fails_and_an_optional_one_warns() {
-        let lacking = some(Purpose::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
-        let checks = purpose_checks(Purpose::Rollout, &lacking, "shop");
+        let denied = some(Purpose::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
+        let checks = purpose_checks(Purpose::Rollout, &denied, "shop");
         let seen: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
         assert_eq!(
             seen,
@@ -172,9 +172,9 @@ mod tests {
 
     #[test]
     fn missing_graceful_eviction_permissions_suggest_a_grant() {
-        let lacking =
+        let denied =
             some(Purpose::Evict, &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"]);
-        let checks = purpose_checks(Purpose::Evict, &lacking, "shop");
+        let checks = purpose_checks(Purpose::Evict, &denied, "shop");
         assert_eq!(
             checks[0].text,
             "you may evict in namespace shop, but with limitations: \

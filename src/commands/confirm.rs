@@ -28,11 +28,11 @@ pub fn confirm(what: &str, yes: bool) -> CommandResult<bool> {
     say(&format!("{}\nContinue? [y/N] ", crate::render::text::clean(what)));
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
-    let agrees = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
-    if !agrees {
+    let confirmed = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
+    if !confirmed {
         tell("cancelled; this request changed nothing\n");
     }
-    Ok(agrees)
+    Ok(confirmed)
 }
 
 /// Prompts for confirmation, naming the workload's lease holder if there is one.

@@ -21,23 +21,23 @@ const OUTPUT: &str = "output";
 /// Applies the help layout to every subcommand.
 pub fn shaped(command: Command) -> Command {
     let output = command.get_arguments().find(|arg| arg.get_id() == OUTPUT).cloned();
-    command.mut_subcommands(|below| {
-        let path = below.get_name().to_owned();
-        shape(below, &path, output.as_ref())
+    command.mut_subcommands(|subcommand| {
+        let path = subcommand.get_name().to_owned();
+        shape(subcommand, &path, output.as_ref())
     })
 }
 
 fn shape(command: Command, path: &str, output: Option<&Arg>) -> Command {
     let mut command = examples_first(command).help_template(PAGE).args(output.map(|arg| of_command(arg, path)));
-    if let Some((_, daily)) = DAILY.iter().find(|(name, _)| *name == path) {
+    if let Some((_, short_flags)) = DAILY.iter().find(|(name, _)| *name == path) {
         command = command.mut_args(|arg| {
-            let is_rare = !daily.contains(&arg.get_id().as_str());
+            let is_rare = !short_flags.contains(&arg.get_id().as_str());
             arg.hide_short_help(is_rare)
         });
     }
-    command.mut_subcommands(|below| {
-        let path = format!("{path} {}", below.get_name());
-        shape(below, &path, output)
+    command.mut_subcommands(|subcommand| {
+        let path = format!("{path} {}", subcommand.get_name());
+        shape(subcommand, &path, output)
     })
 }
 

@@ -93,8 +93,8 @@ impl EnvCompleter for Kubectl {
 fn directive(candidates: &str) -> u8 {
     let mut values = candidates.lines().filter_map(|line| line.split('\t').next());
     // No space after `app=` or `folder/`, which the user continues.
-    let goes_on = values.any(|value| value.ends_with(['=', '/']));
-    NO_FILES | KEEP_ORDER | if goes_on { NO_SPACE } else { 0 }
+    let is_partial = values.any(|value| value.ends_with(['=', '/']));
+    NO_FILES | KEEP_ORDER | if is_partial { NO_SPACE } else { 0 }
 }
 
 #[cfg(test)]

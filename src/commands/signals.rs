@@ -8,8 +8,8 @@ use super::screen::Screen;
 use super::session::tell;
 use crate::render::text::clean;
 
-/// On the first signal, reports `notice` and calls `stop`. On the second, prints `last_words` and exits.
-pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), last_words: String) {
+/// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits.
+pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), exit_message: String) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
     if screen.is_embedded() {
@@ -18,7 +18,7 @@ pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce
     screen.tell(&notice);
     stop(first);
     let second = signals.next().await;
-    end(&screen, second, &last_words)
+    end(&screen, second, &exit_message)
 }
 
 /// The exit message for an embedded cluster, where a graceful stop has nothing to save.
@@ -33,16 +33,16 @@ pub async fn end_with_the_cluster() {
     leave(signal, GONE)
 }
 
-fn end<E: 'static>(screen: &Screen<E>, signal: i32, last_words: &str) -> ! {
+fn end<E: 'static>(screen: &Screen<E>, signal: i32, exit_message: &str) -> ! {
     // Hold the lock, so that nothing draws over the exit message.
     let mut reporter = screen.lock();
     let _ = reporter.finish();
-    leave(signal, last_words)
+    leave(signal, exit_message)
 }
 
 /// Prints a message and exits with the signal's exit code.
-pub(super) fn leave(signal: i32, last_words: &str) -> ! {
-    tell(&format!("{}\n", clean(last_words)));
+pub(super) fn leave(signal: i32, exit_message: &str) -> ! {
+    tell(&format!("{}\n", clean(exit_message)));
     std::process::exit(128 + if signal == 1 { 15 } else { signal })
 }
 

@@ -80,8 +80,8 @@ fn may_hold_a_secret(content: &str, line: usize) -> bool {
             return false;
         }
         above = indent(line);
-        let small = line.to_ascii_lowercase();
-        SECRETS.iter().any(|word| small.contains(word)) || line.contains("://") && line.contains(['@', '?'])
+        let lowercase = line.to_ascii_lowercase();
+        SECRETS.iter().any(|word| lowercase.contains(word)) || line.contains("://") && line.contains(['@', '?'])
     })
 }
 
@@ -97,8 +97,8 @@ fn snippet(content: &str, place: Place) -> Option<String> {
     let shown = shown.collect::<String>();
     let number = place.line.to_string();
     let gap = " ".repeat(number.len());
-    let room = SNIPPET_WIDTH - (column - first);
-    let mark = format!("{}{}", " ".repeat(column - first), "^".repeat(place.width.clamp(1, room)));
+    let remaining = SNIPPET_WIDTH - (column - first);
+    let mark = format!("{}{}", " ".repeat(column - first), "^".repeat(place.width.clamp(1, remaining)));
     Some(format!("{gap} |\n{number} | {}\n{gap} | {mark}", shown.trim_end()))
 }
 

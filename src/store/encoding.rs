@@ -33,12 +33,12 @@ pub fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     encoder.write_all(&json).and_then(|()| encoder.finish()).expect("writing to memory does not fail")
 }
 
-/// Decompresses and parses a value, deducting its size from `room`, the record's remaining budget.
-fn unpack<T: DeserializeOwned>(bytes: &[u8], room: &mut u64) -> Result<T, String> {
+/// Decompresses and parses a value, deducting its size from `budget`, the record's remaining budget.
+fn unpack<T: DeserializeOwned>(bytes: &[u8], budget: &mut u64) -> Result<T, String> {
     let mut json = Vec::new();
-    let read = GzDecoder::new(bytes).take(*room + 1).read_to_end(&mut json).map_err(|e| format!("not gzip: {e}"))?;
-    let left = room.checked_sub(u64::try_from(read).unwrap_or(u64::MAX));
-    *room = left.ok_or_else(|| format!("the record unpacks to more than {} MiB", MOST_UNPACKED >> 20))?;
+    let read = GzDecoder::new(bytes).take(*budget + 1).read_to_end(&mut json).map_err(|e| format!("not gzip: {e}"))?;
+    let left = budget.checked_sub(u64::try_from(read).unwrap_or(u64::MAX));
+    *budget = left.ok_or_else(|| format!("the record unpacks to more than {} MiB", MOST_UNPACKED >> 20))?;
     serde_json::from_slice(&json).map_err(|e| e.to_string())
 }
 
@@ -54,9 +54,9 @@ fn newer(bytes: &[u8]) -> Option<String> {
 
 /// Decodes a ConfigMap's data into the record and its entry keys, in order. Unknown keys are ignored.
 pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>), String> {
-    let mut room = MOST_UNPACKED;
+    let mut budget = MOST_UNPACKED;
     let folded = match data.get(FOLDED) {
-        Some(bytes) => unpack::<Folded>(bytes, &mut room).map_err(|error| {
+        Some(bytes) => unpack::<Folded>(bytes, &mut budget).map_err(|error| {
             data.values().next().and_then(|first| newer(first)).unwrap_or_else(|| format!("key {FOLDED}: {error}"))
         })?,
         None => Folded::default(),
@@ -69,7 +69,7 @@ pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>),
     let appends = keys
         .iter()
         .map(|key| {
-            let read = unpack::<Append>(&data[key], &mut room);
+            let read = unpack::<Append>(&data[key], &mut budget);
             read.map_err(|error| newer(&data[key]).unwrap_or_else(|| format!("key {key}: {error}")))
         })
         .collect::<Result<Vec<_>, _>>()?;
