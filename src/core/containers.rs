@@ -1,12 +1,11 @@
-//! The containers of a pod by name, as small as they can be held: ten thousand pods have ten thousand of these.
+//! A compact map of a pod's containers, sized for caches of 10,000 pods.
 
 use std::ops::Index;
 use std::sync::Arc;
 
 use super::pod::ContainerView;
 
-/// Regular containers, sidecars and ordinary init containers, in the order of their names. One allocation for each pod;
-/// the names are shared by the pods of a workload.
+/// Regular, sidecar and init containers, sorted by name. One allocation per pod; the names are shared between pods.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Containers(Box<[(Arc<str>, ContainerView)]>);
 
@@ -49,7 +48,7 @@ impl Containers {
 }
 
 impl FromIterator<(Arc<str>, ContainerView)> for Containers {
-    /// The last of a repeated name stays.
+    /// The last entry wins for a duplicate name.
     fn from_iter<I: IntoIterator<Item = (Arc<str>, ContainerView)>>(all: I) -> Self {
         let mut all = all.into_iter().collect::<Vec<_>>();
         all.sort_by(|a, b| a.0.cmp(&b.0));
@@ -89,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn found_by_name_whatever_the_order_they_came_in() {
+    fn lookup_is_independent_of_insertion_order() {
         let views = ["web", "app", "mid"].map(|name| (Arc::from(name), container(block("requests.cpu=1"))));
         let mut containers = Containers::from_iter(views);
         assert_eq!(names(&containers), ["app", "mid", "web"]);
@@ -101,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_a_name_stays() {
+    fn the_last_duplicate_wins() {
         let views = ["1", "2"].map(|cpu| (Arc::from("app"), container(block(&format!("requests.cpu={cpu}")))));
         let containers = Containers::from_iter(views);
         assert_eq!((names(&containers), containers["app"].desired), (vec!["app"], block("requests.cpu=2")));

@@ -1,5 +1,5 @@
-//! Following a run that somebody else drives: from one picture to the next, the events in between. So the readers of a
-//! run's own events (live view, plain lines) show it to whoever only watches.
+//! Events derived from successive snapshots of a run that another process drives, so that `status --watch` can use the
+//! same reporters as `rollout`.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use super::rollout::waiting::{WaitReason, WaitingOn};
 use super::share::Share;
 use super::workload::WorkloadRef;
 
-/// What was told so far.
+/// The state that has been reported so far.
 #[derive(Debug, Default)]
 pub struct Follow {
     run: Option<u32>,
-    /// When the process that works on it took it up.
+    /// When the run was last resumed.
     resumed: Option<Timestamp>,
     steps: Vec<StepRecord>,
     pods: BTreeMap<PodUid, PodEvent>,
@@ -29,7 +29,7 @@ pub struct Follow {
     ended: bool,
 }
 
-/// What does not change while a run is followed.
+/// The workload context of a watched run.
 #[derive(Clone, Debug)]
 pub struct Scenery {
     pub workload: WorkloadRef,
@@ -38,17 +38,17 @@ pub struct Scenery {
 }
 
 impl Follow {
-    /// The result has been told.
+    /// Whether the result has been reported.
     pub const fn is_over(&self) -> bool {
         self.ended
     }
 
-    /// The events since the last picture, each with its time: the record's for what it dates, else `now`.
+    /// The events since the last snapshot, each with its recorded time, or else `now`.
     pub fn next(&mut self, scenery: &Scenery, run: &Run, seen: &Survey, now: Timestamp) -> Vec<(Timestamp, Event)> {
         let mut events = Vec::new();
         let is_known = self.run == Some(run.started.run);
         if !is_known || run.resumed != self.resumed {
-            // A run that another process takes up is told anew: what was said of the one before does not hold any more.
+            // A resumed run is reported from the start, because the previous process's state no longer applies.
             *self = Self { run: Some(run.started.run), resumed: run.resumed, ..Self::default() };
             let at = run.resumed.filter(|_| is_known).unwrap_or(run.at);
             events.push((at, Event::Started(Box::new(started(scenery, run)))));
@@ -80,7 +80,7 @@ impl Follow {
             self.ended = true;
             events.push((now, Event::Result(Box::new(result.clone()))));
         }
-        // A reader must not see time go back; the record's times may be of another clock.
+        // Keep timestamps monotonic, since the record may use another clock.
         events[begins..].sort_by_key(|(at, _)| (*at).min(now));
         let mut latest = Timestamp::MIN;
         for (at, _) in &mut events {
@@ -90,8 +90,8 @@ impl Follow {
         events
     }
 
-    /// Tells what changed of the pods; of one that is new, since when it is so. `true`: pods are on their way back, and
-    /// the record, which is read less often than they are seen, does not say so yet.
+    /// Reports changed pods, dating a new one from when it entered its state. Returns `true` if pods are rolling back
+    /// but the record, which is polled less often, does not show it yet.
     fn tell_pods(&mut self, seen: &Survey, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) -> bool {
         let mut turns = false;
         for (uid, pod) in &seen.pods {
@@ -144,7 +144,7 @@ impl Follow {
     }
 }
 
-/// What the run waits for; once its process has stopped, that is for somebody to take it up.
+/// The run's current wait. A stopped run waits to be resumed.
 fn waiting(run: &Run, seen: &Survey) -> Option<WaitingOn> {
     if run.stopped.is_some() && !run.is_ended() {
         return Some(WaitingOn { reason: WaitReason::Operator, since: run.last_entry_at, until: None });
@@ -169,7 +169,7 @@ fn started(scenery: &Scenery, run: &Run) -> Started {
         supersedes: run.started.supersedes,
         steps: run.started.policy.steps.shares().to_vec(),
         step_takes: run.started.policy.step_takes(),
-        // Told as steps, each with its time.
+        // Replayed as step events instead.
         begun: Vec::new(),
         eligible: run.started.eligible,
         refused: Vec::new(),
@@ -263,7 +263,7 @@ mod tests {
         }
     }
 
-    /// The kinds of the events, with the second and the step or pod they are about.
+    /// The events as text, each with its second and its step or pod.
     fn told(follow: &mut Follow, record: &Record, seen: &Survey, now: i64) -> Vec<String> {
         let events = follow.next(&scenery(), record.run.as_ref().unwrap(), seen, at(now));
         let word = |(at, event): (Timestamp, Event)| {
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn the_story_so_far_and_then_only_what_is_new() {
+    fn replays_the_run_and_then_reports_only_changes() {
         let mut follow = Follow::default();
         let record = begun();
         let first = told(&mut follow, &record, &seen(&[PodState::InProgress]), 5);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_is_taken_up_is_told_anew_and_nobody_is_said_to_have_stopped() {
+    fn a_resumed_run_is_replayed_without_the_earlier_stop() {
         let (mut follow, ready) = (Follow::default(), seen(&[PodState::InProgress]));
         let record = write(begun(), 3, vec![Entry::Stopped(Stop::Interrupted { signal: 2 })]);
         let _ = told(&mut follow, &begun(), &ready, 2);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_go_back_before_the_record_says_so_are_not_called_unpatched() {
+    fn a_rollback_ahead_of_the_record_is_not_reported_as_unpatched() {
         let mut follow = Follow::default();
         let first = Survey { since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]), ..seen(&[PodState::Ready]) };
         assert_eq!(told(&mut follow, &begun(), &first, 5)[2], "2: web-0 Ready", "since when it is so");
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn time_does_not_go_back_when_the_record_is_of_a_clock_that_is_ahead() {
+    fn timestamps_are_clamped_when_the_record_clock_is_ahead() {
         let first = told(&mut Follow::default(), &begun(), &seen(&[PodState::Ready]), 0);
         assert_eq!(first, ["0: run 1 by ana@laptop", "0: step 0 1 web-0", "0: web-0 Ready"]);
     }

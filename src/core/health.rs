@@ -1,21 +1,21 @@
-//! Is the pod well after its resize? Hard signals only, from pod status: restarts that the resize does not explain, a
-//! crash loop, an out-of-memory kill.
+//! Pod health checks after a resize, from pod status only: unexplained restarts, crash loops and OOM kills.
 
 use std::collections::BTreeMap;
 
 use super::pod::{ContainerEnd, ContainerRole, ContainerState, ContainerView, PodView};
 
-/// What is wrong with one container.
+/// An unhealthy container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unhealthy {
     pub container: String,
     pub message: String,
 }
 
-/// Restart counts by container, as far as they are not zero.
+/// Non-zero restart counts by container.
 pub type Restarts = BTreeMap<Box<str>, u32>;
 
-/// The restart counts of a pod as it is. A container that does not run has one more start before it, whatever is done.
+/// The pod's current restart counts. A stopped container counts one more, since it will restart regardless of the
+/// resize.
 pub fn restarts(view: &PodView) -> Restarts {
     let count = |container: &ContainerView| {
         let is_down =
@@ -43,13 +43,13 @@ pub fn is_oom_looping(container: &ContainerView) -> bool {
     is_looping && was_last_oom_killed(container)
 }
 
-/// Reasons of a waiting container that no patience cures.
+/// Waiting reasons that do not resolve by themselves.
 const HOPELESS: [&str; 4] =
     ["CrashLoopBackOff", "RunContainerError", "CreateContainerError", "CreateContainerConfigError"];
 
-/// Compares a pod with its restart counts from before the run touched it. `expected` is how many restarts the resizes of
-/// this run explain, per container: one for each resize that its `resizePolicy` answers with a restart. Exit code 137
-/// alone is no evidence: a container that ignores TERM ends with it when the kubelet restarts it on purpose.
+/// Compares a pod with its restart counts before the run. `expected` has the restarts that `resizePolicy` explains.
+/// Exit code 137 alone is no evidence: a container that ignores SIGTERM also exits with it when the kubelet restarts it
+/// for a resize.
 pub fn judge(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
     for (name, container) in &view.containers {
         let had = before.get(&**name).copied().unwrap_or(0);
@@ -142,13 +142,13 @@ mod tests {
     }
 
     #[test]
-    fn an_old_out_of_memory_kill_is_not_ours() {
+    fn an_earlier_oom_kill_is_ignored() {
         let view = seen(|c| (c.restart_count, c.last_end) = (4, Some(end("OOMKilled", 137))));
         assert_eq!(judge(&view, &counts(4), &Restarts::new()), None);
     }
 
     #[test]
-    fn a_crash_loop_is_hopeless() {
+    fn a_crash_loop_is_unhealthy() {
         let view = seen(|c| c.state = ContainerState::Waiting { reason: "CrashLoopBackOff".into() });
         assert_eq!(judge(&view, &Restarts::new(), &counts(1)).unwrap().message, "does not start: CrashLoopBackOff");
     }

@@ -1,4 +1,4 @@
-//! The runs of a record, finished or not, as they are told to people: `history` and `report` read the same ones.
+//! The runs of a record, as `history` and `report` show them.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -6,11 +6,11 @@ use super::journal::{Record, Run, RunSummary};
 use super::rollout::cause::Cause;
 use super::status::{Operator, ending_word, state_word};
 
-/// One run, finished or not, as far as it is kept.
+/// A finished or active run.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Chapter {
     pub summary: RunSummary,
-    /// `None`: the summary's ending is not one, the run goes on; the word says where it stands.
+    /// `None` for an active run. Its summary's outcome is then a placeholder, and `state` applies.
     pub ended: Option<Timestamp>,
     pub state: &'static str,
 }
@@ -30,7 +30,7 @@ pub fn chapters(record: &Record, operator: &Operator, now: Timestamp) -> Vec<Cha
 }
 
 impl Chapter {
-    /// Pods that the run had an intent for.
+    /// The number of pods that the run selected.
     pub fn pods(&self) -> usize {
         self.summary.before.iter().fold(0, |all, (_, pods)| all.saturating_add(*pods))
     }
@@ -39,12 +39,12 @@ impl Chapter {
         self.ended.unwrap_or(now).duration_since(self.summary.at)
     }
 
-    /// Whether every step had passed when the run was undone.
+    /// Whether every step had passed before the run was rolled back.
     pub fn was_proven(&self) -> bool {
         self.cause().is_some() && self.summary.validated_at().is_some()
     }
 
-    /// Why a run that is over was undone.
+    /// Why a finished run was rolled back.
     pub fn cause(&self) -> Option<&Cause> {
         self.ended.and_then(|_| self.summary.ending.cause())
     }

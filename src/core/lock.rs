@@ -1,8 +1,8 @@
-//! Who holds a workload: judged from what this process has itself seen of the lease, never by comparing clocks.
+//! Lease liveness, decided from local observations and never by comparing clocks.
 //!
-//! A holder is alive when its lease changes while we watch. It is gone when the lease has not changed for its whole
-//! duration, measured on our own monotonic clock (client-go's leader election keeps the same rule). The lease is about
-//! liveness only; the compare-and-swap of the record is what keeps a late holder from writing.
+//! As in client-go's leader election, a holder is alive if its lease changes while it is observed, and dead if the
+//! lease is unchanged for its whole duration on the local monotonic clock. The lease only tracks liveness: the record's
+//! compare-and-swap fences a stale holder.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use jiff::Timestamp;
 
 use super::time::elapsed;
 
-/// How long a holder may be silent before another may take over.
+/// How long a lease may go unrenewed before another process may acquire it.
 pub const LEASE_DURATION: Duration = Duration::from_mins(1);
 
-/// The longest silence that is waited for, whatever a lease claims: nobody of ours asks for more than a minute.
+/// Cap on the duration that a lease may claim. kapr itself never writes more than a minute.
 pub const LONGEST_DURATION: Duration = Duration::from_mins(5);
 
-/// How often a holder shows that it is alive.
+/// The renewal interval.
 pub const RENEW_EVERY: Duration = Duration::from_secs(15);
 
-/// Without a renewal for this long a holder starts nothing new: two thirds of the duration.
+/// A holder starts no new work after this long without a renewal: two thirds of the duration.
 pub const STOP_AFTER: Duration = Duration::from_secs(40);
 
 /// A lease as it was last read.
@@ -30,52 +30,52 @@ pub struct LeaseView {
     /// The resourceVersion: changes with every renewal.
     pub version: String,
     pub duration: Duration,
-    /// The holder's own word on when it took the lease; for people only.
+    /// `acquireTime`, by the holder's clock. For display only.
     pub acquired_at: Option<Timestamp>,
-    /// The holder's own word on when it last showed that it is alive; for people only.
+    /// `renewTime`, by the holder's clock. For display only.
     pub renewed_at: Option<Timestamp>,
 }
 
 impl LeaseView {
-    /// When the holder took it, for people.
+    /// The formatted acquire time.
     pub fn since(&self) -> Option<String> {
         self.acquired_at.map(|at| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string())
     }
 
-    /// How long the holder has been silent, if longer than the lease lasts, as far as clocks can be compared: it may have
-    /// died. For people only.
+    /// The time since the last renewal, if it exceeds the lease duration. It compares clocks, so it is for display
+    /// only.
     pub fn silent(&self, now: Timestamp) -> Option<Duration> {
         self.renewed_at.map(|at| elapsed(at, now)).filter(|silent| *silent > self.duration)
     }
 
-    /// `last heard of 3h 5m ago`, of a holder that may have died.
+    /// `last renewed its lease 3h 5m ago`, for a holder that may have died.
     pub fn last_heard(&self, now: Timestamp) -> Option<String> {
         let whole = |silent: Duration| Duration::from_secs(silent.as_secs().next_multiple_of(60));
         self.silent(now).map(|silent| format!("last heard of {} ago", humantime::format_duration(whole(silent))))
     }
 }
 
-/// What may be done about a lease.
+/// The observed liveness of a lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Judgement {
-    /// Nobody holds it: take it.
+    /// Not held: acquire it.
     Free,
-    /// Held, and not seen to change yet: look again; stale when `left` has passed without a change.
+    /// Held, with no renewal observed yet. It is stale after `left` without one.
     Watching { left: Duration },
-    /// It changed while we watched: the holder is alive.
+    /// Renewed while observed: the holder is alive.
     Alive,
-    /// It did not change for its whole duration: take it.
+    /// Unchanged for its whole duration: acquire it.
     Stale,
 }
 
-/// What this process has seen of a lease so far.
+/// The first observation of a lease, which later ones are compared with.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseWatch {
     first: Option<(String, Duration)>,
 }
 
 impl LeaseWatch {
-    /// `lease` as just read, `at` on any monotonic clock that starts with this process.
+    /// `at` is the time of the read on a local monotonic clock.
     pub fn judge(&mut self, lease: Option<&LeaseView>, at: Duration) -> Judgement {
         let Some(lease) = lease.filter(|lease| lease.holder.is_some()) else { return Judgement::Free };
         let duration = lease.duration.min(LONGEST_DURATION);
@@ -97,17 +97,17 @@ impl LeaseWatch {
     }
 }
 
-/// `user@host:pid:uuid` as a person reads it: `user@host (pid 4711)`.
+/// Formats `user@host:pid:uuid` as `user@host (pid 4711)`.
 pub fn readable(holder: &str) -> String {
     apart(holder).map_or_else(|| holder.to_owned(), |(who, pid)| format!("{who} (pid {pid})"))
 }
 
-/// `user@host` of a holder, as the record names operators.
+/// The holder's `user@host`, which is the operator name in the record.
 pub fn operator_of(holder: &str) -> &str {
     apart(holder).map_or(holder, |(who, _)| who)
 }
 
-/// `user@host` and the pid. The user may have colons in it.
+/// Splits off `user@host` and the pid. The user name may contain colons.
 fn apart(holder: &str) -> Option<(&str, &str)> {
     let (process, _uuid) = holder.rsplit_once(':')?;
     process.rsplit_once(':')
@@ -136,14 +136,14 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_shows_that_the_holder_lives() {
+    fn a_renewal_shows_that_the_holder_is_alive() {
         let mut watch = LeaseWatch::default();
         assert_eq!(watch.judge(Some(&lease(Some("a"), "1")), SECOND), Judgement::Watching { left: LEASE_DURATION });
         assert_eq!(watch.judge(Some(&lease(Some("a"), "2")), 16 * SECOND), Judgement::Alive);
     }
 
     #[test]
-    fn silence_for_the_whole_duration_frees_it_and_not_a_moment_before() {
+    fn a_lease_is_stale_after_exactly_its_duration() {
         let mut watch = LeaseWatch::default();
         let held = lease(Some("a"), "1");
         let _ = watch.judge(Some(&held), SECOND);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_reads_well() {
+    fn holder_identities_are_formatted() {
         assert_eq!(readable("ann@laptop:4711:0f1e"), "ann@laptop (pid 4711)");
         assert_eq!(operator_of("ann@laptop:4711:0f1e"), "ann@laptop");
         assert_eq!((readable("odd").as_str(), operator_of("odd")), ("odd", "odd"));

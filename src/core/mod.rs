@@ -1,7 +1,7 @@
-//! The pure core: everything that is decided, and nothing that is done.
+//! The pure core: all decisions, and no I/O.
 //!
-//! No async, no clock, no environment, no files, no randomness, no Kubernetes types. Time arrives as a field of the
-//! observation; effects leave as data. The lint wall below and `tests/it/architecture.rs` keep it so.
+//! No async, clock, environment, files, randomness or Kubernetes types. Time is an input, and effects are returned as
+//! data. The lints below and `tests/it/architecture.rs` enforce this.
 #![deny(
     clippy::disallowed_methods,
     clippy::disallowed_types,

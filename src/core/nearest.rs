@@ -1,10 +1,10 @@
-//! The known word that a mistyped one probably meant. Used by messages only; nothing is ever decided by it.
+//! "Did you mean" suggestions. Used only in messages.
 
-/// Words longer than this are not typing mistakes, and the distance costs the product of the lengths.
+/// Longer words are unlikely to be typos, and edit distance is quadratic.
 const MAX_WORD: usize = 64;
 
-/// The nearest of `known` to `word`, when the two are close enough for one to be a slip of the other: at most a third
-/// of the letters differ (at least one may), upper and lower case not counted. Of equally near words, the first.
+/// The closest of `known` to `word`, ignoring case, within an edit distance of a third of its length (at least 1). The
+/// first wins a tie.
 pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if word.is_empty() || word.chars().count() > MAX_WORD {
         return None;
@@ -46,7 +46,7 @@ mod tests {
         }
 
         #[test]
-        fn any_words_are_answered(word in ".{0,80}", known in ".{0,80}") {
+        fn arbitrary_words_do_not_panic(word in ".{0,80}", known in ".{0,80}") {
             let _ = nearest(&word, [known.as_str()]);
         }
     }

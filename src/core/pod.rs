@@ -1,4 +1,4 @@
-//! What the core may know of a pod. Everything optional in a manifest is settled once, in `cluster/translate.rs`.
+//! The core's model of a pod. `cluster/translate.rs` resolves optional and version-specific fields.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::containers::Containers;
 use super::footprint::footprint;
 use super::resources::{Amounts, ContainerResources, Key, Resources};
 
-/// The UID of a pod: what is followed; a name may be used again.
+/// A pod's UID. Pods are tracked by UID because names can be reused.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PodUid(pub Arc<str>);
@@ -42,38 +42,38 @@ pub enum QosClass {
     BestEffort,
 }
 
-/// A pod as it was last seen.
+/// The last observed state of a pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PodView {
     pub name: Box<str>,
     pub uid: PodUid,
-    /// Orders two views of the same pod when both are numbers (Kubernetes >= 1.35 promises that they are).
+    /// Orders two views of a pod if both are numeric, which Kubernetes >= 1.35 guarantees.
     pub resource_version: Box<str>,
-    /// `metadata.generation`: raised by every change of the spec.
+    /// `metadata.generation`: incremented by every spec change.
     pub generation: i64,
     /// `status.observedGeneration`; `None` before 1.34, where the kubelet does not report it.
     pub observed_generation: Option<i64>,
-    /// Shared with the other pods, like every word that many pods have in common.
+    /// Interned, like every string that many pods share.
     pub node: Option<Arc<str>>,
     pub owner_uid: Option<Arc<str>>,
-    /// When the API server made it; for people only.
+    /// `creationTimestamp`, for display.
     pub created_at: Option<Timestamp>,
     /// `pod-template-hash` or `controller-revision-hash`.
     pub template_hash: Option<Arc<str>>,
     pub phase: PodPhase,
     pub terminating: bool,
     pub qos: QosClass,
-    /// Pods of a lower priority may be sent away for this one when it grows; `None`: it sends nobody away.
+    /// A resize may preempt pods below this priority; `None` if it cannot preempt.
     pub preempts_below: Option<i32>,
-    /// Why this pod as a whole cannot be resized, whatever the target.
+    /// Why the pod cannot be resized to any target.
     pub oddity: Option<PodOddity>,
-    /// `spec.resources` of the pod: what it asks for and may use as a whole. Mostly empty.
+    /// Pod-level resources (`spec.resources`). Usually empty.
     pub own: Resources,
-    /// The `Ready` condition: since when, if it is true.
+    /// The transition time of the `Ready` condition, if it is true.
     pub ready_since: Option<Timestamp>,
-    /// The value of the condition `PodResizePending`, if it is there.
+    /// The `PodResizePending` condition.
     pub resize_pending: Option<ResizeCondition>,
-    /// The value of the condition `PodResizeInProgress`, if it is there.
+    /// The `PodResizeInProgress` condition.
     pub resize_in_progress: Option<ResizeCondition>,
     /// The field manager of the latest write to the `resize` subresource.
     pub resized_by: Option<Arc<str>>,
@@ -81,7 +81,7 @@ pub struct PodView {
     pub containers: Containers,
 }
 
-/// What makes a whole pod unfit for in-place resize (validation of the resize subresource).
+/// A kind of pod that the resize subresource rejects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PodOddity {
     /// A static pod's mirror: `static pods cannot be resized`.
@@ -93,15 +93,15 @@ pub enum PodOddity {
 /// A condition of type `PodResizePending` or `PodResizeInProgress`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ResizeCondition {
-    /// `Deferred`, `Infeasible`, `Error`, empty, or something newer than this program.
+    /// `Deferred`, `Infeasible`, `Error`, empty, or a reason from a newer Kubernetes.
     pub reason: Box<str>,
-    /// The kubelet's words, for people only.
+    /// The kubelet's message, for display.
     pub message: Box<str>,
     pub observed_generation: Option<i64>,
     pub since: Option<Timestamp>,
 }
 
-/// Where a container stands in the pod: ordinary init containers run before the others and are never a target.
+/// The kind of a container. Plain init containers are never resized.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum ContainerRole {
@@ -114,23 +114,23 @@ pub enum ContainerRole {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerView {
     pub role: ContainerRole,
-    /// Its place among the containers of its kind in the spec: a patch has to name containers in the pod's own order.
+    /// Its index in `containers` or `initContainers`. A patch must list containers in this order.
     pub position: usize,
-    /// `spec…resources`: what was asked for.
+    /// `spec…resources`.
     pub desired: Resources,
-    /// `status…allocatedResources`: requests the kubelet has granted.
+    /// `status…allocatedResources`: the requests that the kubelet has admitted.
     pub allocated: Option<Amounts>,
-    /// `status…resources`: what the runtime really has (for a container that does not run: what was granted).
+    /// `status…resources`: the runtime's values, or the allocated ones if the container is not running.
     pub actual: Option<Resources>,
-    /// `resizePolicy` says `RestartContainer` for this resource.
+    /// The resources whose `resizePolicy` is `RestartContainer`.
     pub restarts_on: RestartsOn,
-    /// Where `desired` is a fraction of a byte less than the spec says.
+    /// The values of `desired` that were rounded down to whole bytes.
     pub fractions: Fractions,
-    /// Somebody has given it more CPU for its start, and takes that back.
+    /// It has a startup CPU boost that another controller will revert.
     pub is_boosted: bool,
     pub restart_count: u32,
     pub state: ContainerState,
-    /// The way the container ended before the present one: reason and exit code.
+    /// `lastState.terminated`.
     pub last_end: Option<ContainerEnd>,
 }
 
@@ -140,7 +140,7 @@ pub struct RestartsOn {
     pub memory: bool,
 }
 
-/// Memory that the spec gives in fractions of a byte: the kubelet rounds what it reports, and so never ends a resize.
+/// Memory values with fractional bytes in the spec. The kubelet reports them rounded, so it never completes a resize.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Fractions {
     pub requests: bool,
@@ -191,22 +191,22 @@ impl PodView {
         self.ready_since.is_some()
     }
 
-    /// Requests and limits that the spec asks for, of the named containers; a missing container is left out.
+    /// The spec resources of the named containers. Missing containers are omitted.
     pub fn desired_of<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> ContainerResources {
         names.into_iter().filter_map(|name| Some((name.clone(), self.containers.get(name.as_str())?.desired))).collect()
     }
 
-    /// Containers that run to their end before the others begin.
+    /// Whether the pod has init containers other than sidecars.
     pub fn has_init_containers(&self) -> bool {
         self.containers.iter().any(|(_, view)| view.role == ContainerRole::Init)
     }
 
-    /// What the containers of the pod ask for together, with these blocks instead of their own.
+    /// The pod's aggregate resources, with each container's values supplied by `block`.
     pub fn footprint(&self, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
         let one = |(name, view): (&Arc<str>, &ContainerView)| {
             (view.position, view.role, block(name, view).with_implied_requests())
         };
-        // Thousands of pods are planned, and few have init containers: without them the order does not matter.
+        // Fast path for large plans: without init containers, the order does not matter.
         if !self.has_init_containers() {
             return footprint(self.containers.iter().map(one).map(|(_, role, block)| (role, block)));
         }

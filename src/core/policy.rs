@@ -1,4 +1,4 @@
-//! How a run proceeds: every field is a flag of `rollout` and a field of the recommendation file.
+//! The settings of a run. Every field is a `rollout` flag and a field of the recommendation file.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ pub enum OnDeferred {
     /// The step fails and the run is rolled back.
     #[default]
     Fail,
-    /// The pod is put back to its baseline, named in the result, and the run goes on without it.
+    /// The pod is restored to its baseline and listed in the result; the run continues without it.
     Skip,
-    /// The pod is evicted: its successor gets the values from the template, on a node that has room.
+    /// The pod is evicted. Its replacement gets the values from the template, on a node with capacity.
     Evict,
 }
 
-/// What to do with a pod whose node can never give it the values.
+/// What to do with a pod whose resize is Infeasible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnInfeasible {
@@ -34,27 +34,27 @@ pub enum OnInfeasible {
 }
 
 impl OnInfeasible {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands it over like that")]
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// The settings of a run, all decided.
+/// The resolved settings of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a separate flag")]
 pub struct Policy {
     pub steps: Steps,
     /// After a step's pods are at target and ready: how long to wait before the next step.
     #[serde(with = "duration_text")]
     pub pause: Duration,
-    /// How long every pod of the step must have been ready without a break.
+    /// How long every pod of the step must be continuously ready.
     #[serde(with = "duration_text")]
     pub min_ready: Duration,
-    /// Pods that may be on their way (patched, not yet at target) at the same time, on all nodes together.
+    /// Maximum pods that are patched but not yet at target, across all nodes.
     pub max_in_flight: usize,
-    /// Pods that may be restarting because of their `resizePolicy` at the same time.
+    /// Maximum pods that are restarting because of their `resizePolicy`.
     pub max_unavailable: usize,
     /// A pod that is not at target this long after its patch (and not Deferred) fails the step.
     #[serde(with = "duration_text")]
@@ -64,20 +64,20 @@ pub struct Policy {
     pub on_deferred: OnDeferred,
     #[serde(default, skip_serializing_if = "OnInfeasible::is_default")]
     pub on_infeasible: OnInfeasible,
-    /// Take changes that cannot be undone in place.
+    /// Allow changes that cannot be reverted in place.
     pub allow_one_way: bool,
-    /// Grow also where the scheduler sends other pods away to make room (from Kubernetes 1.38 on).
+    /// Allow resizes that preempt other pods (Kubernetes >= 1.38).
     #[serde(default, skip_serializing_if = "is_false")]
     pub allow_preemption: bool,
-    /// Leave pods of older templates alone.
+    /// Skip pods of older templates.
     pub only_current: bool,
-    /// Begin only where the use of this time is known and would have stayed below the new memory limits.
+    /// Require this much usage history, all of it below the new memory limits.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "duration_text::option")]
     pub require_history: Option<Duration>,
-    /// What becomes of the values once they are validated.
+    /// How to persist the values once they are validated.
     #[serde(default, skip_serializing_if = "Persist::is_none")]
     pub persist: Persist,
-    /// Say it to whoever changes the workload with kubectl.
+    /// Warn users who change the workload with kubectl.
     #[serde(default, skip_serializing_if = "is_false")]
     pub persist_warn: bool,
     /// Check that a new pod can start with the values.
@@ -86,12 +86,12 @@ pub struct Policy {
     /// Persist the values even if pods have crashed at them.
     #[serde(default, skip_serializing_if = "is_false")]
     pub allow_unhealthy: bool,
-    /// What is judged after each pause; by default nothing is.
+    /// The analysis after each pause. Off by default.
     #[serde(default, skip_serializing_if = "AnalysisPolicy::is_default")]
     pub analysis: AnalysisPolicy,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives a reference")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 const fn is_false(value: &bool) -> bool {
     !*value
 }
@@ -122,24 +122,24 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Whether a pod may be replaced where it cannot be resized.
+    /// Whether pods that do not fit on their node are evicted.
     pub fn evicts(&self) -> bool {
         self.on_deferred == OnDeferred::Evict || self.on_infeasible == OnInfeasible::Evict
     }
 
-    /// After a step: the pause, or the window that the analysis looks at and what the counters lag behind, whichever is longer.
+    /// The wait after a step: the longer of the pause and the analysis window plus collection lag.
     pub fn rest(&self) -> Duration {
         let analysis = &self.analysis;
         let window = analysis.lookback.saturating_add(analysis.collection_lag);
         if analysis.is_on() { self.pause.max(window) } else { self.pause }
     }
 
-    /// A step takes at least so long.
+    /// The minimum duration of a step.
     pub fn step_takes(&self) -> Duration {
         self.rest() + self.min_ready
     }
 
-    /// As the record keeps it: without passwords and tokens, and without what only matters before a run.
+    /// The recorded form: without passwords, tokens or preflight-only settings.
     #[must_use]
     pub fn kept(&self) -> Self {
         Self { require_history: None, ..self.redacted() }
@@ -157,7 +157,7 @@ impl Policy {
     }
 }
 
-/// The settings somebody wrote down: the policy part of a file, or the flags. What is absent is left to the next source.
+/// Settings from one source: a file or the flags. Absent fields fall through to the next source.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct PolicyPatch {
@@ -187,7 +187,7 @@ pub struct PolicyPatch {
 }
 
 impl PolicyPatch {
-    /// `policy` with every setting of this patch put in.
+    /// Applies this patch on top of `policy`.
     pub fn over(&self, policy: Policy) -> Policy {
         let analysis = policy.analysis;
         Policy {
@@ -215,7 +215,7 @@ impl PolicyPatch {
         }
     }
 
-    /// What is out of its range, with the name of the field: a run that may have no pod on its way would never end.
+    /// Describes the first field that is out of range, if any.
     pub fn complaint(&self) -> Option<String> {
         let counts = [("maxInFlight", self.max_in_flight), ("maxUnavailable", self.max_unavailable)];
         if let Some((name, _)) = counts.into_iter().find(|(_, count)| *count == Some(0)) {
@@ -240,17 +240,17 @@ impl PolicyPatch {
     }
 }
 
-/// Longer waits are slips of the keyboard, and times that far away cannot be counted with.
+/// Longer durations are probably typos, and could overflow timestamps.
 pub const LONGEST_WAIT: Duration = Duration::from_hours(365 * 24);
 
-/// A duration as somebody wrote it, in a range that a run can work with.
+/// Parses a duration of at most a year.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text)
         .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))?;
     within_a_year(duration)
 }
 
-/// The same for the end of something: nothing is over before it began.
+/// Parses a non-zero duration of at most a year.
 pub fn parse_timeout(text: &str) -> Result<Duration, String> {
     not_zero(parse_duration(text)?)
 }
@@ -269,7 +269,7 @@ pub fn not_zero(duration: Duration) -> Result<Duration, String> {
     Ok(duration)
 }
 
-/// Durations as people write them: `1m`, `1h 30m`, `0s`.
+/// Serde adapter for durations such as `1m`, `1h 30m` and `0s`.
 pub mod duration_text {
     use std::borrow::Cow;
     use std::time::Duration;
@@ -289,7 +289,7 @@ pub mod duration_text {
         })
     }
 
-    /// The same for a value that may be absent.
+    /// The same for an optional duration.
     pub mod option {
         use std::time::Duration;
 
@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_patch_wins_where_it_speaks() {
+    fn a_patch_overrides_only_the_fields_it_sets() {
         let patch: PolicyPatch = serde_json::from_str(r#"{"pause":"5s","steps":["1","100%"]}"#).unwrap();
         let got = patch.over(Policy::default());
         assert_eq!(got.pause, Duration::from_secs(5));
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_between_nothing_and_a_year() {
+    fn durations_range_from_zero_to_a_year() {
         assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
         assert_eq!(parse_duration("365d"), Ok(LONGEST_WAIT));
         for absurd in ["366d", "9999999y", "18446744073709551615s"] {
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_reads_back() {
+    fn a_policy_round_trips() {
         let text = serde_json::to_string(&Policy::default()).unwrap();
         assert_eq!(serde_json::from_str::<Policy>(&text).unwrap(), Policy::default());
     }

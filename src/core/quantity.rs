@@ -1,4 +1,4 @@
-//! CPU and memory amounts as integers, and the Kubernetes quantity grammar that reads and writes them.
+//! CPU and memory amounts as integers, parsed from and formatted as Kubernetes quantities.
 //!
 //! Grammar and rounding: `k8s.io/apimachinery/pkg/api/resource/quantity.go`. A value is `sign? digits (. digits)?
 //! suffix?` with a binary suffix (`Ki`..`Ei`), a decimal suffix (`n u m k M G T P E`) or an exponent (`e3`, `E-1`).
@@ -16,7 +16,7 @@ pub struct Millicores(u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Bytes(u64);
 
-/// Why a text is not a quantity. The sentence names the text; the caller names the field.
+/// A quantity parse error. The message quotes the input; the caller adds the field name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum QuantityError {
     #[error("{0:?} is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi")]
@@ -63,7 +63,7 @@ impl Bytes {
 }
 
 impl Bytes {
-    /// Reads an amount that an object of the cluster has; `true`: a fraction of a byte was left off.
+    /// Parses a quantity from a cluster object, rounding down. The flag is set if a fraction of a byte was dropped.
     pub fn parse_whole(text: &str) -> Result<(Self, bool), QuantityError> {
         let up = Self::parse(text)?;
         let decimal = Decimal::parse(text)?;
@@ -84,7 +84,7 @@ impl fmt::Display for Millicores {
 }
 
 impl fmt::Display for Bytes {
-    /// The largest binary unit that divides the value, or a decimal one where that has fewer digits: `48M`, not `46875Ki`.
+    /// Uses the largest binary unit that divides the value, or a decimal one if that is shorter: `48M`, not `46875Ki`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const DECIMAL: [(u64, &str); 6] = [
             (10_u64.pow(18), "E"),
@@ -105,11 +105,11 @@ impl fmt::Display for Bytes {
     }
 }
 
-/// Numbers with more digits than this are rounded for people.
+/// Numbers with more digits are rounded for display.
 const READABLE: usize = 4;
 
 impl Millicores {
-    /// As people write it: from ten cores on without thousandths.
+    /// Rounded for display: from ten cores up, as cores with two decimals.
     pub fn rounded(self) -> String {
         let exact = self.to_string();
         if exact.trim_end_matches('m').len() <= READABLE || !exact.ends_with('m') {
@@ -121,7 +121,7 @@ impl Millicores {
 }
 
 impl Bytes {
-    /// As people write it: `194Mi` for 203699302.
+    /// Rounded for display: `194Mi` for 203699302.
     pub fn rounded(self) -> String {
         let exact = self.to_string();
         if exact.bytes().filter(u8::is_ascii_digit).count() <= READABLE {
@@ -134,7 +134,7 @@ impl Bytes {
     }
 }
 
-/// `value / unit` with at most so many places, rounded.
+/// `value / unit`, rounded to at most `places` decimals.
 fn decimal(value: u64, unit: u64, places: u32) -> String {
     let scale = 10_u128.pow(places);
     let scaled = (u128::from(value) * scale + u128::from(unit) / 2) / u128::from(unit);
@@ -280,7 +280,7 @@ mod tests {
     #[case(12_500, "12.5")]
     #[case(194_769, "194.77")]
     #[case(99_999, "100")]
-    fn cores_for_people(#[case] millicores: u64, #[case] want: &str) {
+    fn cpu_is_rounded_for_display(#[case] millicores: u64, #[case] want: &str) {
         assert_eq!(Millicores::new(millicores).rounded(), want);
     }
 
@@ -294,7 +294,7 @@ mod tests {
     #[case(12_345 << 20, "12.1Gi")]
     #[case(100, "100")]
     #[case(0, "0")]
-    fn memory_for_people(#[case] bytes: u64, #[case] want: &str) {
+    fn memory_is_rounded_for_display(#[case] bytes: u64, #[case] want: &str) {
         assert_eq!(Bytes::new(bytes).rounded(), want);
     }
 
@@ -384,7 +384,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_reads_back(n in 0..=(i64::MAX as u64)) {
+        fn formatting_round_trips(n in 0..=(i64::MAX as u64)) {
             prop_assert_eq!(Bytes::parse(&Bytes::new(n).to_string()), Ok(Bytes::new(n)));
             let cpu = n / 1000;
             prop_assert_eq!(Millicores::parse(&Millicores::new(cpu).to_string()), Ok(Millicores::new(cpu)));
@@ -397,7 +397,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_answered(text in ".{0,40}") {
+        fn arbitrary_text_does_not_panic(text in ".{0,40}") {
             let _ = Bytes::parse(&text);
             let _ = Millicores::parse(&text);
         }

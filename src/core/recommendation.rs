@@ -1,18 +1,18 @@
-//! A recommendation: for one workload, what its containers shall have. Constructing one is the validation.
+//! A recommendation: the target resources for one workload's containers, validated on construction.
 
 use serde::{Deserialize, Serialize};
 
 use super::resources::{ContainerResources, Key, Resources};
 use super::workload::WorkloadRef;
 
-/// A validated recommendation. Only the named keys are meant to change; absent is absent.
+/// A validated recommendation. Only the keys that it sets are changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Recommendation {
     pub workload: WorkloadRef,
     containers: ContainerResources,
 }
 
-/// More containers than a pod can hold in practice; keeps a hostile file from becoming a hostile record.
+/// More than any real pod has. Bounds the record size for untrusted input.
 pub const MAX_CONTAINERS: usize = 256;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -53,7 +53,7 @@ impl Recommendation {
         Ok(Self { workload, containers })
     }
 
-    /// Container name to the values that shall change; sorted by name.
+    /// The target values by container name.
     pub fn containers(&self) -> &ContainerResources {
         &self.containers
     }
@@ -79,7 +79,7 @@ fn check_container(name: &str, resources: &Resources) -> Result<(), Recommendati
     Ok(())
 }
 
-/// Whether the API server could have an object of this name: anything else must not get into the path of a request.
+/// Whether this is a valid object name. Anything else must not reach a request path.
 pub fn is_name(name: &str, max: usize) -> bool {
     let edge = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     !name.is_empty()
@@ -89,8 +89,7 @@ pub fn is_name(name: &str, max: usize) -> bool {
         && name.ends_with(edge)
 }
 
-/// DNS-1123 subdomain, as the API server checks object names; a container name is a label, which is stricter only in
-/// the dots, and the server says so.
+/// Checks for a DNS-1123 subdomain. Container names also forbid dots, which is left to the API server.
 fn check_name(what: &'static str, name: &str, max: usize) -> Result<(), RecommendationError> {
     if is_name(name, max) {
         Ok(())

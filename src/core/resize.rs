@@ -1,8 +1,8 @@
-//! Did it happen? Classifies a pod from its status alone, never from the answer to the patch.
+//! Resize state of a pod, classified from its status and never from the patch response.
 //!
-//! Rules and races: KEP-1287 "Resource States", KEP-5067 on generations, and what a real kubelet was seen to write: an
-//! early status carries the new generation together with the old resources, so neither "no condition" nor
-//! `allocatedResources` ends the wait. Only actual values that equal the target do.
+//! Based on KEP-1287 "Resource States", KEP-5067 (generations) and observed kubelet behavior: an early status can have
+//! the new generation with the old resources. Neither the absence of conditions nor `allocatedResources` proves a
+//! resize; only actual resources that equal the target do.
 
 use std::time::Duration;
 
@@ -10,28 +10,28 @@ use super::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView
 use super::quantity::{Bytes, Millicores};
 use super::resources::{ContainerResources, Key, Resources};
 
-/// Where a pod stands on its way to the wanted values.
+/// The progress of a pod's resize.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ResizeState {
-    /// The kubelet has not spoken about this generation yet.
+    /// The kubelet has not observed this generation yet.
     Pending,
     InProgress,
-    /// Accepted, waiting for room on the node. Kept by the kubelet until there is some.
+    /// The kubelet retries once the node has capacity.
     Deferred(Box<str>),
-    /// The node can never hold it.
+    /// The values can never fit on the node.
     Infeasible(Box<str>),
-    /// The kubelet tried, could not, and keeps trying.
+    /// The kubelet failed to apply it and keeps retrying.
     Failed(Box<str>),
     Applied,
-    /// Granted as asked, no condition, and the runtime has other values: a transition, unless it lasts for [`SETTLED`].
+    /// Allocated, with no condition, but the actual values differ. Transient unless it lasts for [`SETTLED`].
     Unsettled(String),
-    /// The spec holds other values than ours: somebody else wrote.
+    /// Another client changed the spec.
     Foreign(String),
     Gone(&'static str),
 }
 
-/// A difference between granted and actual values that lasts this long without a condition is no transition any more:
-/// a status that was written between actuation and the kubelet's next look is corrected within one sync (10 s).
+/// How long allocated and actual values may differ without a condition. A stale status is corrected within one kubelet
+/// sync (10 s).
 pub const SETTLED: Duration = Duration::from_secs(30);
 
 pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
@@ -41,13 +41,13 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
     if let Some(difference) = spec_difference(view, want) {
         return ResizeState::Foreign(difference);
     }
-    // Before 1.34 the kubelet reports no observedGeneration: conditions and values are all there is.
+    // Before 1.34 the kubelet reports no observedGeneration, so only conditions and values are available.
     if view.observed_generation.is_some_and(|seen| seen < view.generation) {
         return ResizeState::Pending;
     }
     let current = |condition: &&ResizeCondition| condition.observed_generation.is_none_or(|g| g >= view.generation);
     if let Some(pending) = view.resize_pending.as_ref().filter(current) {
-        // Any reason but Infeasible, known or not, is one that the kubelet may still resolve.
+        // Any reason but Infeasible, even an unknown one, may still resolve.
         return if &*pending.reason == "Infeasible" {
             ResizeState::Infeasible(pending.message.clone())
         } else {
@@ -64,7 +64,7 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
     settle(view, want)
 }
 
-/// Whether the pod has these values, whatever else is being changed in its spec.
+/// Whether the pod runs with these values, ignoring other pending spec changes.
 pub fn has(view: &PodView, want: &ContainerResources) -> bool {
     settle(view, want) == ResizeState::Applied
 }
@@ -100,13 +100,13 @@ pub fn may_keep_pod_memory_limit(view: &PodView, server_minor: u32) -> bool {
     server_minor < RESIZES_STOPPED_SINCE && long_running.all(|(_, container)| container.desired.limits.memory.is_some())
 }
 
-/// Whether the kubelet has taken up all that the spec asks for, and is not stuck with it.
+/// Whether the kubelet has accepted the whole spec and reports no error.
 pub fn is_taken_up(view: &PodView) -> bool {
     let state = classify(view, &ContainerResources::new());
     matches!(state, ResizeState::InProgress | ResizeState::Unsettled(_) | ResizeState::Applied)
 }
 
-/// What the container has of what its spec asks for: where status shows another value, that one.
+/// The container's applied resources: the spec, overridden wherever status shows a different value.
 pub fn given(container: &ContainerView) -> Resources {
     let mut given = container.desired;
     for (key, wanted) in container.desired.present() {
@@ -116,7 +116,7 @@ pub fn given(container: &ContainerView) -> Resources {
             Key::LimitsCpu | Key::LimitsMemory => None,
         };
         let actual = container.actual.and_then(|actual| actual.get(key));
-        // Of a fraction of a byte the kubelet reports the whole one.
+        // The kubelet rounds fractional bytes up.
         let is_it = |has: &u64| {
             let rounded = container.fractions.of(key) && Some(*has) == wanted.checked_add(1);
             rounded || same(key, wanted, Some(*has))
@@ -130,7 +130,7 @@ pub fn given(container: &ContainerView) -> Resources {
     given
 }
 
-/// Why a pod can no longer be waited for.
+/// Why the pod counts as gone, if it does.
 pub fn gone(view: &PodView) -> Option<&'static str> {
     match view.phase {
         PodPhase::Succeeded => Some("the pod has finished"),
@@ -141,7 +141,7 @@ pub fn gone(view: &PodView) -> Option<&'static str> {
     }
 }
 
-/// The first value of the spec that is not the wanted one, as a sentence fragment.
+/// Describes the first spec value that differs from `want`.
 pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<String> {
     for (name, block) in want {
         let Some(container) = view.containers.get(name.as_str()) else {
@@ -158,13 +158,13 @@ pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<Stri
     None
 }
 
-/// No condition speaks: the values decide.
+/// Classifies by values alone, when no condition applies.
 fn settle(view: &PodView, want: &ContainerResources) -> ResizeState {
     let mut granted = true;
     let mut difference = None;
     for (name, block) in want {
         let Some(container) = view.containers.get(name.as_str()) else { return ResizeState::Pending };
-        // For a container that does not run, status repeats what was granted: it proves nothing.
+        // The status of a stopped container only echoes the allocation, which proves nothing.
         if !matches!(container.state, ContainerState::Running { .. }) {
             return ResizeState::InProgress;
         }
@@ -194,8 +194,8 @@ fn actual_difference(name: &str, container: &ContainerView, want: &Resources) ->
     })
 }
 
-/// Below these the kernel cannot tell values apart, so the kubelet reports one for the other: 2 shares (2m) for a CPU
-/// request, 1 ms of a 100 ms period (10m) for a CPU limit.
+/// Equality, except below the kernel's minimums, which the kubelet reports instead: 2 shares (2m) for a CPU request,
+/// and 1 ms per 100 ms period (10m) for a CPU limit.
 fn same(key: Key, wanted: u64, actual: Option<u64>) -> bool {
     let Some(actual) = actual else { return false };
     let floor = match key {
@@ -222,7 +222,7 @@ mod tests {
         ResizeCondition { reason: reason.into(), message: "words".into(), observed_generation: generation, since: None }
     }
 
-    /// A pod that asks for the wanted values, in generation 5, changed by each row of the table.
+    /// Classifies a pod whose spec has the target at generation 5, after applying `change`.
     fn seen(change: impl Fn(&mut PodView)) -> ResizeState {
         let mut view = pod(AT);
         (view.generation, view.observed_generation) = (5, Some(5));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_generation_says_nothing() {
+    fn an_older_observed_generation_is_pending() {
         assert_eq!(seen(|view| view.observed_generation = Some(4)), ResizeState::Pending);
     }
 
@@ -249,9 +249,9 @@ mod tests {
     #[case("Deferred", Some(5), ResizeState::Deferred("words".into()))]
     #[case("Deferred", None, ResizeState::Deferred("words".into()))]
     #[case("Infeasible", Some(5), ResizeState::Infeasible("words".into()))]
-    // A reason that is newer than this program is one the kubelet may still resolve.
+    // An unknown reason may still resolve.
     #[case("OutOfcpu", Some(5), ResizeState::Deferred("words".into()))]
-    // A condition of an older resize does not speak about this one.
+    // A condition from an older generation is ignored.
     #[case("Infeasible", Some(4), ResizeState::Applied)]
     fn pending(#[case] reason: &str, #[case] generation: Option<i64>, #[case] want: ResizeState) {
         assert_eq!(seen(|view| view.resize_pending = Some(condition(reason, generation))), want);
@@ -260,14 +260,14 @@ mod tests {
     #[rstest]
     #[case("", Some(5), ResizeState::InProgress)]
     #[case("Error", Some(5), ResizeState::Failed("words".into()))]
-    // An error text may outlive its cause until the kubelet has seen the new generation through.
+    // An error message may be stale until the kubelet has processed the new generation.
     #[case("Error", Some(4), ResizeState::InProgress)]
     fn in_progress(#[case] reason: &str, #[case] generation: Option<i64>, #[case] want: ResizeState) {
         assert_eq!(seen(|view| view.resize_in_progress = Some(condition(reason, generation))), want);
     }
 
     #[test]
-    fn granted_is_not_applied_until_the_runtime_says_so() {
+    fn allocated_is_not_applied_until_the_runtime_reports_it() {
         let stale = |view: &mut PodView| {
             view.containers.get_mut("app").unwrap().actual = Some(block("requests.cpu=100m,limits.memory=1Gi"));
         };
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_given_is_not_had() {
+    fn applied_resources_come_from_status() {
         let mut view = pod(&[("app", "requests.cpu=400m,limits.cpu=5m,limits.memory=1Gi")]);
         let container = view.containers.get_mut("app").unwrap();
         container.allocated = Some(Amounts { cpu: Some(Millicores::new(50)), memory: None });
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_granted_nor_refused_is_pending() {
+    fn an_unallocated_request_is_pending() {
         let state = seen(|view| {
             let container = view.containers.get_mut("app").unwrap();
             container.allocated = Some(Amounts { cpu: Some(Millicores::new(100)), memory: None });
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn other_values_in_the_spec_are_somebody_elses() {
+    fn other_values_in_the_spec_are_foreign() {
         let state = seen(|view| view.containers.get_mut("app").unwrap().desired = block("requests.cpu=300m"));
         assert_eq!(state, ResizeState::Foreign("container app requests.cpu is 300m, not 200m".into()));
     }
@@ -332,7 +332,7 @@ mod tests {
     #[case(Key::LimitsCpu, 11, Some(10), false)]
     #[case(Key::LimitsMemory, 1, Some(2), false)]
     #[case(Key::RequestsCpu, 1, None, false)]
-    fn what_the_kernel_cannot_tell_apart_is_the_same(
+    fn values_below_the_kernel_minimum_are_equal(
         #[case] key: Key,
         #[case] wanted: u64,
         #[case] actual: Option<u64>,

@@ -1,6 +1,6 @@
-//! Requests and limits of one container, and the few operations the product needs on them.
+//! Requests and limits of one container.
 //!
-//! An absent value is absent, never zero: nothing here invents a key or drops one.
+//! An absent value is distinct from zero: no operation here adds or drops a key implicitly.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +19,7 @@ pub struct Amounts {
     pub memory: Option<Bytes>,
 }
 
-/// The resource block of one container, as far as in-place resize may change it.
+/// The resizable requests and limits of one container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Resources {
@@ -29,10 +29,10 @@ pub struct Resources {
     pub limits: Amounts,
 }
 
-/// Container name to resource block: what a pod has, or what it shall have.
+/// Requests and limits by container name.
 pub type ContainerResources = BTreeMap<String, Resources>;
 
-/// One of the four values of a block, by the path a kubectl user knows.
+/// One of the four resizable values, named by its path in `resources`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Key {
     #[serde(rename = "requests.cpu")]
@@ -70,17 +70,17 @@ impl Key {
         matches!(self, Self::LimitsCpu | Self::LimitsMemory)
     }
 
-    /// The value as a manifest has it, to the last byte.
+    /// The exact value, as a manifest quantity.
     pub fn exact(self, value: u64) -> String {
         if self.is_cpu() { Millicores::new(value).to_string() } else { Bytes::new(value).to_string() }
     }
 
-    /// The value for people: `194.77` and not `194769m`, `194Mi` and not `203699302`.
+    /// The value rounded for display: `194.77` for `194769m`, `194Mi` for `203699302`.
     pub fn show(self, value: u64) -> String {
         if self.is_cpu() { Millicores::new(value).rounded() } else { Bytes::new(value).rounded() }
     }
 
-    /// Two different values that are compared; they never look the same.
+    /// Formats two values for comparison, exactly if rounding would make them appear equal.
     pub fn show_both(self, one: u64, other: u64) -> (String, String) {
         let shown = (self.show(one), self.show(other));
         if shown.0 == shown.1 && one != other { (self.exact(one), self.exact(other)) } else { shown }
@@ -94,7 +94,7 @@ impl fmt::Display for Key {
 }
 
 impl Amounts {
-    /// Both together, key by key; what neither has stays absent.
+    /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
     pub fn with(self, other: Self, both: impl Fn(u64, u64) -> u64) -> Self {
         let requests = |amounts| Resources { requests: amounts, limits: Self::default() };
@@ -131,7 +131,7 @@ impl Resources {
         }
     }
 
-    /// Both together, key by key; what neither has stays absent.
+    /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
     pub fn with(&self, other: &Self, both: impl Fn(u64, u64) -> u64) -> Self {
         let mut out = Self::default();
@@ -152,7 +152,7 @@ impl Resources {
         Key::ALL.into_iter().filter_map(|key| self.get(key).map(|value| (key, value)))
     }
 
-    /// This block with every key that `over` names replaced; nothing else changes.
+    /// These values, overridden by every key that `over` sets.
     pub fn overlaid(&self, over: &Self) -> Self {
         let mut out = *self;
         for (key, value) in over.present() {
@@ -161,7 +161,7 @@ impl Resources {
         out
     }
 
-    /// The keys of this block that differ from `current`: what a patch has to carry.
+    /// The keys that differ from `current`: the content of a patch.
     pub fn changes_from(&self, current: &Self) -> Self {
         let mut out = Self::default();
         for (key, value) in self.present() {
@@ -172,8 +172,8 @@ impl Resources {
         out
     }
 
-    /// This block with the request that the API server itself adds where only a limit is set: it copies the limit
-    /// (`SetDefaults_Pod`, which also runs on the result of a resize patch; seen on 1.37).
+    /// Defaults a missing request to its limit, as the API server does (`SetDefaults_Pod`, which also runs after a
+    /// resize patch; observed on 1.37).
     pub fn with_implied_requests(&self) -> Self {
         let mut out = *self;
         for (request, limit) in Key::PAIRS {
@@ -191,7 +191,7 @@ impl Resources {
         )
     }
 
-    /// A limit of 0 is none.
+    /// Drops limits of 0, which mean unlimited.
     #[must_use]
     pub fn without_empty_limits(mut self) -> Self {
         for key in [Key::LimitsCpu, Key::LimitsMemory] {
@@ -200,8 +200,8 @@ impl Resources {
         self
     }
 
-    /// The keys that `before` lacks and this block has. They cannot be taken away again in place: the API server
-    /// answers 422 `resource limits cannot be removed` (validation of the resize subresource).
+    /// The keys that `before` lacks. They cannot be removed in place again: the API server returns 422 `resource limits
+    /// cannot be removed`.
     pub fn added_to(&self, before: &Self) -> Vec<Key> {
         self.present().map(|(key, _)| key).filter(|key| before.get(*key).is_none()).collect()
     }
@@ -219,7 +219,7 @@ impl fmt::Display for Resources {
     }
 }
 
-/// Whether a pod that is born from the template has every value of the recommendation.
+/// Whether the template has every target value.
 pub fn carries(template: &ContainerResources, target: &ContainerResources) -> bool {
     target.iter().all(|(name, wanted)| template.get(name).is_some_and(|born| wanted.changes_from(born).is_empty()))
 }
@@ -239,7 +239,7 @@ pub fn words(values: &ContainerResources) -> String {
     values.iter().map(one).collect::<Vec<_>>().join("; ")
 }
 
-/// The values of `of` whose keys `named` has too.
+/// The values of `of`, restricted to the keys of `named`.
 pub fn common(of: &ContainerResources, named: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
     for (name, block) in named {
@@ -251,8 +251,7 @@ pub fn common(of: &ContainerResources, named: &ContainerResources) -> ContainerR
     out
 }
 
-/// Values of the template that the recommendation would have otherwise. A key that the template lacks is not among
-/// them: there is no value to name.
+/// The template values that differ from the target. Keys that the template lacks are omitted.
 pub fn born_with(target: &ContainerResources, template: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
     for (name, wanted) in target {
@@ -282,14 +281,14 @@ mod tests {
     }
 
     #[test]
-    fn an_overlay_changes_only_what_it_names() {
+    fn an_overlay_changes_only_the_keys_it_sets() {
         let have = block("requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi");
         let got = have.overlaid(&block("requests.cpu=250m"));
         assert_eq!(got, block("requests.cpu=250m,requests.memory=64Mi,limits.memory=128Mi"));
     }
 
     #[test]
-    fn a_patch_carries_only_what_differs() {
+    fn a_patch_contains_only_changed_keys() {
         let want = block("requests.cpu=250m,limits.memory=128Mi");
         assert_eq!(want.changes_from(&block("requests.cpu=100m,limits.memory=128Mi")), block("requests.cpu=250m"));
     }

@@ -14,10 +14,10 @@ use super::resources::Key;
 #[serde(try_from = "String", into = "String")]
 pub struct Revision(String);
 
-/// The first line of the canonical text; a change of the form changes it, and with it every revision.
+/// The first line of the canonical text. Bump it when the format changes; that changes every revision.
 const VERSION_TAG: &str = "kapr.dev/revision/v1";
 
-/// How many hex digits are shown and may be typed.
+/// The length of a short revision, in hex digits.
 pub const SHORT: usize = 10;
 
 impl Revision {
@@ -29,7 +29,7 @@ impl Revision {
         }))
     }
 
-    /// The first ten hex digits: what is shown.
+    /// The first ten hex digits, for display.
     pub fn short(&self) -> &str {
         &self.0[..SHORT]
     }
@@ -38,7 +38,7 @@ impl Revision {
         &self.0
     }
 
-    /// Whether a person who typed `prefix` meant this revision.
+    /// Whether `prefix`, of at least four digits, identifies this revision.
     pub fn starts_with(&self, prefix: &str) -> bool {
         prefix.len() >= 4 && self.0.starts_with(&prefix.to_ascii_lowercase())
     }

@@ -1,10 +1,10 @@
-//! The StableHash order of pods, in which steps take them.
+//! The StableHash order in which steps select pods.
 
 use sha2::{Digest, Sha256};
 
 use super::pod::PodUid;
 
-/// The place of a pod in StableHash order: SHA-256 over the workload's UID, a newline and the pod's UID.
+/// A pod's StableHash sort key: SHA-256 over the workload's UID, a newline and the pod's UID.
 pub fn stable_place(workload_uid: &str, uid: &PodUid) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(workload_uid.as_bytes());
@@ -13,8 +13,7 @@ pub fn stable_place(workload_uid: &str, uid: &PodUid) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// The pods in StableHash order: the same on every machine and whatever order they came in; a UID that is given twice
-/// comes out once.
+/// The pods in StableHash order, without duplicates. Independent of the machine and of the input order.
 pub fn stable_order<'a>(workload_uid: &str, uids: impl IntoIterator<Item = &'a PodUid>) -> Vec<PodUid> {
     let mut keyed = uids.into_iter().map(|uid| (stable_place(workload_uid, uid), uid)).collect::<Vec<_>>();
     keyed.sort();
@@ -42,7 +41,7 @@ mod tests {
         assert_eq!(last, ORDER_OF_FOUR);
     }
 
-    /// Worked out once with `printf 'shop\n<uid>' | sha256sum`; another order on another machine would resize other pods.
+    /// Computed with `printf 'shop\n<uid>' | sha256sum`. A different order would select different pods.
     const ORDER_OF_FOUR: &str = "2130";
 
     fn some_uids() -> impl Strategy<Value = BTreeSet<PodUid>> {

@@ -1,4 +1,4 @@
-//! Steps: which share of the eligible pods shall be at target, as a percentage or a number.
+//! Canary steps: the share of eligible pods to resize, as a percentage or a count.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,7 +14,7 @@ pub enum Share {
     Count(u32),
 }
 
-/// Steps in order. Never empty; the last one is what the run ends with.
+/// A non-empty list of steps, in order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(transparent)]
 pub struct Steps(Vec<Share>);
@@ -42,7 +42,7 @@ impl Share {
 }
 
 impl Share {
-    /// Whether it is a number of more pods than there are, and could be a percentage.
+    /// Whether this count exceeds the eligible pods and was probably meant as a percentage.
     fn forgets_percent(self, eligible: usize) -> bool {
         match self {
             Self::Count(count) => count <= 100 && usize::try_from(count).is_ok_and(|count| count > eligible),
@@ -86,7 +86,7 @@ impl Serialize for Share {
 }
 
 impl<'de> Deserialize<'de> for Share {
-    /// `25%`, `"3"` and a bare `3` are all taken, as with kubectl's int-or-string values.
+    /// Accepts `25%`, `"3"` and a bare `3`, like a Kubernetes int-or-string.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Visitor;
         impl serde::de::Visitor<'_> for Visitor {
@@ -109,8 +109,8 @@ impl<'de> Deserialize<'de> for Share {
 }
 
 impl Steps {
-    /// Checks that there is a step and that comparable neighbours grow. A number beside a percentage is compared when
-    /// the number of pods is known: a step that adds nothing passes at once.
+    /// Checks that the list is not empty and that adjacent steps of the same kind do not shrink. A count and a
+    /// percentage can only be compared at run time, where a step that adds no pods passes immediately.
     pub fn new(shares: Vec<Share>) -> Result<Self, ShareError> {
         if shares.is_empty() {
             return Err(ShareError::Empty);
@@ -133,8 +133,7 @@ impl Steps {
         &self.0
     }
 
-    /// The steps of a run on so many pods. `50` for 8 pods takes all of them at once and was probably meant as `50%`: one pod
-    /// goes first.
+    /// Prepends a one-pod step if the first step lacks a percent sign: `50` for 8 pods would resize all at once.
     #[must_use]
     pub fn careful(&self, eligible: usize) -> Self {
         let mut shares = self.0.clone();
@@ -144,7 +143,7 @@ impl Steps {
         Self(shares)
     }
 
-    /// What somebody may have meant otherwise, with so many eligible pods: a sentence for each.
+    /// Warnings about steps that are probably unintended for this number of eligible pods.
     pub fn doubts(&self, eligible: usize) -> Vec<String> {
         let has = if eligible == 1 { "1 is".to_owned() } else { format!("{eligible} are") };
         let too_many = self.0.iter().find_map(|share| match share {
@@ -167,13 +166,13 @@ impl Steps {
         out
     }
 
-    /// `1 of 4 pods; 3 are not part of any step`: where the last step is not all of them.
+    /// `1 of 4 pods; 3 are not part of any step`, if the last step does not cover all pods.
     pub fn left_out(&self, eligible: usize) -> Option<String> {
         left_out(&self.0, eligible)
     }
 }
 
-/// The same for steps that were told.
+/// The same for a slice of steps.
 pub fn left_out(steps: &[Share], eligible: usize) -> Option<String> {
     let last = steps.last()?.of(eligible);
     let (rest, verb) = (eligible - last, if eligible - last == 1 { "is" } else { "are" });
@@ -248,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn mixed_steps_and_spaces_are_taken() {
+    fn mixed_steps_and_spaces_are_accepted() {
         assert_eq!("1, 25%, 100%".parse::<Steps>().unwrap().to_string(), "1,25%,100%");
     }
 
@@ -261,7 +260,7 @@ mod tests {
     #[case("1,3,100%", 4, &[])]
     #[case("4", 4, &[])]
     #[case("10", 0, &[])]
-    fn steps_that_may_be_meant_otherwise(#[case] steps: &str, #[case] eligible: usize, #[case] want: &[&str]) {
+    fn suspicious_steps_get_warnings(#[case] steps: &str, #[case] eligible: usize, #[case] want: &[&str]) {
         assert_eq!(steps.parse::<Steps>().unwrap().doubts(eligible), want);
     }
 
@@ -272,15 +271,15 @@ mod tests {
     #[case::as_many_as_there_are("8", 8, "8")]
     #[case::more_than_a_percentage_can_be("500", 8, "500")]
     #[case::all_at_once_on_purpose("100%", 8, "100%")]
-    fn all_pods_at_once_by_mistake_begin_with_one(#[case] steps: &str, #[case] eligible: usize, #[case] want: &str) {
+    fn a_missing_percent_sign_adds_a_one_pod_step(#[case] steps: &str, #[case] eligible: usize, #[case] want: &str) {
         let careful = steps.parse::<Steps>().unwrap().careful(eligible);
         assert_eq!(careful.to_string(), want);
-        assert_eq!(careful.careful(eligible), careful, "a run that is asked for again has the same steps");
+        assert_eq!(careful.careful(eligible), careful, "must be idempotent for a repeated run");
     }
 
     proptest! {
         #[test]
-        fn any_text_is_answered(text in ".{0,30}") {
+        fn arbitrary_text_does_not_panic(text in ".{0,30}") {
             let _ = text.parse::<Steps>();
         }
 

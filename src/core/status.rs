@@ -1,5 +1,5 @@
-//! The picture of a workload for somebody who only reads: who holds it, where its run stands, and for each pod what the
-//! template gives, what the spec asks for, what the kubelet granted and what the runtime has.
+//! The read-only status of a workload: its lease holder, its run, and each pod's template, spec, allocated and actual
+//! resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,39 +21,40 @@ use super::rollout::outcome::{Ending, Stop};
 use super::rollout::survey::{Survey, survey};
 use super::workload::{WorkloadKind, WorkloadRef};
 
-/// Everything that is known of a workload at one moment.
+/// A snapshot of a workload.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Status {
     pub workload: WorkloadRef,
-    /// Why the workload is not there (any more), in words.
+    /// Why the workload is gone, if it is.
     pub gone: Option<String>,
-    /// What a ReplicaSet belongs to.
+    /// The owner of a ReplicaSet.
     pub parent: Option<WorkloadRef>,
-    /// Who brings its manifest.
+    /// The tool that manages its manifest.
     pub delivery: Option<Delivery>,
-    /// It replaces pods as always, whatever a run has held it for.
+    /// The workload is known not to be paused, even if a run paused it earlier.
     pub is_free: bool,
     pub operator: Operator,
-    /// There is a record of an earlier workload of this name, which is gone. It counts for nothing.
+    /// The stored record belongs to a deleted workload of the same name, and is ignored.
     pub foreign_record: bool,
-    /// Shared: a watcher makes a picture of the same record several times a second.
+    /// Shared, because a watch builds several snapshots per second from one record.
     pub record: Arc<Record>,
     pub survey: Option<Survey>,
-    /// The values that are shown of each pod, in this order: those of the recommendation, and all that differ anywhere.
+    /// The values shown for each pod, in order: those in the recommendation, and any that have drifted.
     pub values: Vec<(String, Key)>,
-    /// Pods of the run first, in the order of its steps, then the others; by name.
+    /// The run's pods in step order, then the others. Ties are sorted by name.
     pub pods: Vec<PodStatus>,
-    /// What pods born from the template get instead of the recommendation.
+    /// The template values that differ from the recommendation.
     pub born_with: ContainerResources,
     /// Pods that have crashed at the last validated values, replacements included. Sorted by name.
     pub unhealthy: Vec<UnhealthyPod>,
 }
 
-/// Who works on a workload, as its lease says.
+/// The holder of a workload's lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operator {
     Nobody,
-    /// `silent`: for longer than the lease lasts, as far as clocks can be compared. It may have died.
+    /// `silent` is set if the last renewal is older than the lease duration by the local clock. The holder may have
+    /// died.
     Held {
         identity: String,
         since: Option<Timestamp>,
@@ -70,19 +71,19 @@ pub struct PodStatus {
     pub uid: PodUid,
     pub node: Option<Arc<str>>,
     pub created_at: Option<Timestamp>,
-    /// As the run sees it; `None` for a pod that the run did not touch.
+    /// The pod's state in the run; `None` if the run did not select it.
     pub in_run: Option<PodEvent>,
     /// In the order of `Status::values`.
     pub drift: Vec<Drift>,
-    /// What it asks for and may use as a whole (`spec.resources`).
+    /// Pod-level resources (`spec.resources`).
     pub own: Resources,
 }
 
-/// One value of a pod, wherever it is written: millicores or bytes.
+/// One resource value of a pod from each source, in millicores or bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Drift {
     pub template: Option<u64>,
-    /// What an admission policy gives to new pods instead.
+    /// The value that an admission policy sets on new pods instead.
     pub policy: Option<u64>,
     pub spec: Option<u64>,
     pub allocated: Option<u64>,
@@ -90,7 +91,7 @@ pub struct Drift {
 }
 
 impl Drift {
-    /// A pod that replaces this one is born with another value.
+    /// Whether a replacement pod would get a different value.
     pub fn is_lost_when_replaced(&self) -> bool {
         self.spec != self.policy.or(self.template)
     }
@@ -115,12 +116,12 @@ impl Operator {
         Self::Held { identity, since: acquired_at, renewed: renewed_at, silent }
     }
 
-    /// Somebody works on it, as far as can be told.
+    /// Whether the holder appears to be alive.
     pub const fn is_at_work(&self) -> bool {
         matches!(self, Self::Held { silent: None, .. })
     }
 
-    /// The same, where a lease that could not be read speaks for nobody and against nobody.
+    /// The same, but also true if the lease is unreadable.
     pub const fn may_be_at_work(&self) -> bool {
         matches!(self, Self::Held { silent: None, .. } | Self::Unknown(_))
     }
@@ -136,13 +137,13 @@ impl Status {
         self.unhealthy.binary_search_by(|one| one.pod.cmp(&pod.name)).ok().map(|at| self.unhealthy[at].reason)
     }
 
-    /// The template had the values of the last run, and another manifest was applied since.
+    /// Whether the last run was persisted, and a later manifest overwrote its values.
     pub fn is_overwritten(&self) -> bool {
         let persisted = |run: &Run| matches!(&run.stage, Stage::Ended { ending: Ending::Persisted, .. });
         !self.born_with.is_empty() && self.record.run.as_ref().is_some_and(persisted)
     }
 
-    /// The last run was undone, and the pods have what an earlier one has left there and the template lacks.
+    /// Whether the last run was rolled back to an earlier run's values, which the template lacks.
     pub fn has_earlier_values(&self) -> bool {
         let rolled_back = |run: &Run| matches!(&run.stage, Stage::Ended { ending: Ending::RolledBack { .. }, .. });
         self.record.run.as_ref().is_some_and(rolled_back)
@@ -152,7 +153,7 @@ impl Status {
     }
 }
 
-/// Makes the picture. `ready_since` is what the survey of the picture before says of it.
+/// Builds the snapshot. `ready_since` comes from the previous snapshot.
 pub fn status(
     workload: WorkloadRef,
     record: Arc<Record>,
@@ -173,7 +174,7 @@ pub fn status(
     let in_run = |uid: &PodUid| seen.as_ref().and_then(|seen| seen.pods.get(uid).cloned());
     let mut pods = observation.pods.values().map(|pod| pod_status(pod, in_run(&pod.uid), &values, [&template, &given]));
     let mut pods = pods.by_ref().collect::<Vec<_>>();
-    // A pod of an unfinished run that is gone is part of the picture; after the end it is no pod of the workload.
+    // Deleted pods are listed only while their run is unfinished.
     if let Some(seen) = seen.as_ref().filter(|seen| seen.result.is_none()) {
         let gone = seen.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
         pods.extend(gone.map(|(uid, event)| gone_pod(uid, event, values.len())));
@@ -206,7 +207,7 @@ pub fn status(
     }
 }
 
-/// Whether pods are meant to have the run's values: a run that was undone wants nothing of new pods.
+/// Whether pods should have the run's values, which is not the case after a rollback.
 const fn keeps_values(stage: &Stage) -> bool {
     match stage {
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
@@ -225,7 +226,7 @@ fn rank(pod: &PodStatus) -> (usize, &str) {
     (pod.in_run.as_ref().map_or(usize::MAX, |event| event.step), &pod.name)
 }
 
-/// The recommendation's values, and every other that differs from the template or between asked for and running.
+/// The recommendation's keys, plus any whose spec differs from the template or from the status.
 fn values(
     target: &ContainerResources,
     template: &ContainerResources,
@@ -252,13 +253,13 @@ impl Drift {
     }
 }
 
-/// `born`: what the template gives, and what a policy gives instead.
+/// `born` holds the template's values and the admission policy's overrides.
 fn drift(name: &str, key: Key, container: &ContainerView, born: [&ContainerResources; 2]) -> Drift {
     let [template, policy] = born;
     let allocated = container.allocated.and_then(|amounts| match key {
         Key::RequestsCpu => amounts.cpu.map(super::quantity::Millicores::get),
         Key::RequestsMemory => amounts.memory.map(super::quantity::Bytes::get),
-        // The kubelet reports what it has granted for requests only.
+        // The kubelet reports allocations only for requests.
         Key::LimitsCpu | Key::LimitsMemory => None,
     });
     Drift {
@@ -302,7 +303,7 @@ fn gone_pod(uid: &PodUid, event: &PodEvent, values: usize) -> PodStatus {
     }
 }
 
-/// Where a run stands, in one word: a stage, the reason its process stopped, or how it ended.
+/// The run's state as one word: its stage, stop reason or outcome.
 pub fn state_word(run: &Run, operator: &Operator) -> &'static str {
     match &run.stage {
         Stage::Ended { ending, .. } => ending_word(ending),
@@ -342,7 +343,7 @@ const fn stop_word(stop: &Stop) -> &'static str {
     }
 }
 
-/// The step a run works on, or the last one that it worked on, from 0.
+/// The run's current or last step, zero-based.
 pub fn step_of(run: &Run) -> Option<usize> {
     match run.stage {
         Stage::Stepping { step } | Stage::Pausing { step, .. } | Stage::Analyzing { step, .. } => Some(step),
@@ -352,10 +353,10 @@ pub fn step_of(run: &Run) -> Option<usize> {
     }
 }
 
-/// Since when `state_word` says what it says.
+/// When the run entered the state that `state_word` reports.
 pub fn state_since(run: &Run, operator: &Operator) -> Timestamp {
     match &run.stage {
-        // What a process says when it stops is the last that it says.
+        // The stop is the process's last entry.
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
             if !operator.is_at_work() && run.stopped.is_some() =>
         {
@@ -374,26 +375,25 @@ pub fn state_since(run: &Run, operator: &Operator) -> Timestamp {
     }
 }
 
-/// A verb with its flags, for a workload, as it is typed.
+/// The full command line for a verb, with its flags, on a workload.
 pub fn command(verb: &str, workload: &WorkloadRef) -> String {
-    // Other patches would replace all of its containers.
+    // A merge patch would replace the whole container list.
     let verb = if verb == "export" && !workload.kind.merges_containers() { "export --format json6902" } else { verb };
     let (verb, flags) = verb.split_once(" -").map_or((verb, String::new()), |(verb, rest)| (verb, format!(" -{rest}")));
     format!("kubectl kapr {verb} {workload} -n {}{flags}", workload.namespace)
 }
 
-/// What puts values that are on the pods alone where new pods get them from: a verb of `kubectl kapr`.
+/// The verb that persists values which exist only on the running pods.
 pub const fn verb_to_keep(workload: &WorkloadRef, delivery: Option<Delivery>) -> &'static str {
     match (workload.kind, delivery) {
-        // Nothing follows the template of a ReplicaSet: only a manifest keeps the values.
+        // A ReplicaSet does not roll out template changes, so only a manifest can persist the values.
         (WorkloadKind::ReplicaSet, _) => "export",
         (_, Some(_)) => "commit",
         (_, None) => "adopt",
     }
 }
 
-/// The commands that go on from here, in order of likelihood: verbs of `kubectl kapr`.
-/// `delivery`: who brings the manifest, as far as that is known.
+/// The suggested next verbs, most likely first. `delivery` is the tool that manages the manifest, if known.
 pub fn next_verbs(
     workload: &WorkloadRef,
     delivery: Option<Delivery>,

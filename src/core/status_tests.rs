@@ -1,4 +1,4 @@
-//! Pictures of workloads without a run, and of those who hold one.
+//! Tests of workload status without a run, and of lease holders.
 
 use super::*;
 use crate::core::lock::LEASE_DURATION;
@@ -32,7 +32,7 @@ fn without_a_run_only_what_differs_is_shown() {
     let want = Drift { template: Some(20), policy: None, spec: Some(25), allocated: Some(25), actual: Some(25) };
     assert_eq!(got.pods[0].drift, [want]);
     assert!(got.pods[0].is_lost_when_replaced());
-    // Asked for and not (yet) running.
+    // In the spec, but not applied yet.
     if let Some(app) = pod.containers.get_mut("app") {
         app.actual = Some(testing::block("requests.cpu=25m,requests.memory=32Mi"));
     }
@@ -48,7 +48,7 @@ fn a_request_that_the_server_adds_beside_a_limit_is_no_drift() {
 }
 
 #[test]
-fn a_holder_that_is_silent_for_longer_than_its_lease_is_not_at_work() {
+fn a_holder_with_an_expired_lease_is_not_active() {
     let lease = LeaseView {
         holder: Some("ana@laptop:1:x".into()),
         version: "1".into(),
@@ -63,7 +63,7 @@ fn a_holder_that_is_silent_for_longer_than_its_lease_is_not_at_work() {
 }
 
 #[test]
-fn a_replica_set_leads_to_what_it_belongs_to() {
+fn only_a_replica_set_has_a_parent() {
     let web = Relative { reference: reference(WorkloadKind::Deployment, "web"), uid: "w".into() };
     let picture = picture_of(reference(WorkloadKind::ReplicaSet, "web-1"), vec![web.clone()], "", Vec::new());
     assert_eq!(picture.parent, Some(web.reference));

@@ -1,4 +1,4 @@
-//! What the pods that take the place of evicted ones are born with, against what a run wants them to have.
+//! Warnings for evictions whose replacement pods would lose a run's values.
 
 use std::fmt::Write as _;
 
@@ -9,8 +9,7 @@ use super::resources::{ContainerResources, Resources, carries};
 use super::status::{Operator, command};
 use super::workload::WorkloadView;
 
-/// The run whose values the pods are meant to have: the one that is not over, unless it takes them back; else the last
-/// one that was validated and whose pods have not lost them since.
+/// The run whose values the pods should have: the active run unless it is rolling back, or else the last validated one.
 pub fn meant(record: &Record) -> Option<&RunStarted> {
     let unfinished = record.run.as_ref().filter(|run| match run.stage {
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
@@ -19,8 +18,8 @@ pub fn meant(record: &Record) -> Option<&RunStarted> {
     unfinished.map(|run| &run.started).or_else(|| record.validated().map(|run| run.started))
 }
 
-/// `app: requests.memory 32Mi, no limits.cpu`: what successors are born with instead of the run's values; `None`: they
-/// have them all.
+/// Describes the values that replacement pods get instead of the target, such as `app: requests.memory 32Mi, no
+/// limits.cpu`. `None` if they get the target.
 pub fn born_without(workload: &WorkloadView, record: &Record, target: &ContainerResources) -> Option<String> {
     let mut born = workload.template.clone();
     for (name, given) in record.given_to_new_pods().into_iter().flatten() {
@@ -54,7 +53,7 @@ fn has(pod: &PodView, target: &ContainerResources) -> bool {
     super::eviction::choice::off_target(vec![one], std::slice::from_ref(pod), target).is_empty()
 }
 
-/// What somebody should know who is about to evict these pods of the workload: sentences.
+/// The warnings to show before evicting these pods.
 pub fn warnings(workload: &WorkloadView, record: &Record, operator: &Operator, pods: &[PodView]) -> Vec<String> {
     let reference = &workload.reference;
     let mut out = Vec::new();
@@ -65,7 +64,7 @@ pub fn warnings(workload: &WorkloadView, record: &Record, operator: &Operator, p
             run.started.run
         ));
     }
-    // Pods that were replaced or changed since have nothing of the run to lose.
+    // Pods that were replaced or changed since then have no values to lose.
     let has_values = |started: &&RunStarted| pods.iter().any(|pod| has(pod, &started.target));
     let Some(started) = meant(record).filter(has_values) else { return out };
     let Some(born) = born_without(workload, record, &started.target) else { return out };

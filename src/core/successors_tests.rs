@@ -1,4 +1,4 @@
-//! What is said before pods leave whose successors will have other values.
+//! Tests of the warnings about replacement pods that lose a run's values.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ fn undone() -> Ending {
     vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None), ended(undone())],
     Some(1)
 )]
-fn the_run_that_counts(#[case] entries: Vec<Entry>, #[case] want: Option<u32>) {
+fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] want: Option<u32>) {
     assert_eq!(meant(&record(entries)).map(|run| run.run), want);
 }
 
@@ -85,7 +85,7 @@ fn the_run_that_counts(#[case] entries: Vec<Entry>, #[case] want: Option<u32>) {
     deployment/api and has to wait for the successors. The template of deployment/api has app: requests.memory 32Mi: the successors get the \
     values only when the run takes them up again."
 )]
-fn what_is_said(
+fn warning_text(
     #[case] template: &str,
     #[case] persist: Persist,
     #[case] is_over: bool,

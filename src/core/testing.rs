@@ -1,4 +1,4 @@
-//! Small builders for the tests of the core: blocks and pods in one line. Compiled for tests only.
+//! Builders for unit tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use super::revision::Revision;
 use super::scaler::{Scaler, Share};
 use super::workload::{Rival, WorkloadKind, WorkloadRef, WorkloadView};
 
-/// `requests.cpu=250m,limits.memory=1Gi` as a block.
+/// Parses `requests.cpu=250m,limits.memory=1Gi`.
 pub fn block(text: &str) -> Resources {
     let mut out = Resources::default();
     for part in text.split(',').filter(|part| !part.is_empty()) {
@@ -63,7 +63,7 @@ pub fn container(desired: Resources) -> ContainerView {
     }
 }
 
-/// The first run of a workload, without values: what a test is about is written over it.
+/// The first run of a workload, with no values. Tests override what they need.
 pub fn run_started() -> RunStarted {
     RunStarted {
         run: 1,
@@ -103,7 +103,7 @@ pub fn workload(template: &str) -> WorkloadView {
     }
 }
 
-/// A running, ready pod `web-0` with these containers and the class they give.
+/// A running, ready pod `web-0` with these containers and the resulting QoS class.
 pub fn pod(list: &[(&str, &str)]) -> PodView {
     let containers = list.iter().map(|(name, text)| ((*name).into(), container(block(text)))).collect();
     let mut pod = PodView {
@@ -132,7 +132,7 @@ pub fn pod(list: &[(&str, &str)]) -> PodView {
     pod
 }
 
-/// A recommendation with the settings that nobody wrote down, whatever its names.
+/// A recommendation with default settings. Names are not validated.
 pub fn decided(workload: &WorkloadRef, target: &ContainerResources) -> Decided {
     let recommendation = serde_json::json!({"workload": workload, "containers": target});
     Decided {
@@ -142,7 +142,7 @@ pub fn decided(workload: &WorkloadRef, target: &ContainerResources) -> Decided {
     }
 }
 
-/// What is known where only the pods were looked at, on 1.37.
+/// A preflight report with only the pod plan, on 1.37.
 pub fn facts(workload: WorkloadView, pods: &[PodView], decided: &Decided) -> Facts {
     Facts {
         plan: plan(&workload, pods, decided.recommendation.containers(), &decided.policy, 37),
@@ -163,7 +163,7 @@ pub fn facts(workload: WorkloadView, pods: &[PodView], decided: &Decided) -> Fac
     }
 }
 
-/// An autoscaler that wants pods to use 80% of the CPU, and of the memory, that they ask for.
+/// An HPA that targets 80% utilization of these requests.
 pub fn scaler(name: &str, keys: &[Key]) -> Rival {
     let share = |key: &Key| Share { key: *key, container: None, percent: 80, used: None };
     Rival::Hpa(Scaler { name: name.to_owned(), shares: keys.iter().map(share).collect(), ..Scaler::default() })

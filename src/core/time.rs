@@ -1,4 +1,4 @@
-//! Arithmetic on times that were given in. A clock that went backwards has made no progress: never negative.
+//! Saturating time arithmetic, the connected-time clock and deadline tracking.
 
 use std::ops::Add;
 use std::time::Duration;
@@ -10,16 +10,15 @@ pub fn elapsed(since: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(since)).unwrap_or_default()
 }
 
-/// `at` plus a duration; the end of time when it does not fit.
+/// `at` plus a duration, saturating at the maximum timestamp.
 pub fn after(at: Timestamp, wait: Duration) -> Timestamp {
     SignedDuration::try_from(wait).ok().and_then(|wait| at.checked_add(wait).ok()).unwrap_or(Timestamp::MAX)
 }
 
-/// A moment in the time during which a process could see the cluster. It stands still while the API server does not answer
-/// and while the process does, and setting a clock does not move it. Every limit of a run is measured in it, so that an
-/// outage, a sleeping laptop and a corrected clock count against nobody.
+/// An instant in connected time: a monotonic clock that stops while the API server is unreachable or the process is
+/// suspended. All run timeouts use it, so that an outage, a sleeping laptop or a clock adjustment cannot fail a pod.
 ///
-/// One number of nanoseconds, which is enough for 292 years: ten thousand pods have several each, and are compared by them.
+/// Stored as nanoseconds (enough for 292 years), because 10,000 pods hold and compare several each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Steady(i64);
 
@@ -28,7 +27,7 @@ fn nanoseconds(duration: Duration) -> i64 {
 }
 
 impl Steady {
-    /// So long after the process began to look.
+    /// The instant after this much connected time.
     pub fn after_start(seen: Duration) -> Self {
         Self(nanoseconds(seen))
     }
@@ -38,12 +37,12 @@ impl Steady {
         Duration::from_nanos(u64::try_from(self.0.saturating_sub(since.0)).unwrap_or(0))
     }
 
-    /// So long before this moment: where another process has begun to wait.
+    /// An earlier instant, which may precede the start of this process.
     pub fn before(self, passed: Duration) -> Self {
         Self(self.0.saturating_sub(nanoseconds(passed)))
     }
 
-    /// This moment on the wall clock, which now says `wall`.
+    /// Converts to wall-clock time, given that `now` corresponds to `wall`.
     pub fn on(self, now: Self, wall: Timestamp) -> Timestamp {
         let away = SignedDuration::from_nanos(self.0.saturating_sub(now.0));
         wall.checked_add(away).unwrap_or(Timestamp::MAX)
@@ -58,7 +57,7 @@ impl Add<Duration> for Steady {
     }
 }
 
-/// Compares waits with their limits, and so knows when the next of them ends: nobody else keeps a list of limits.
+/// Checks deadlines and remembers the earliest pending one, so that no separate timer list is needed.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     now: Steady,
@@ -70,12 +69,12 @@ impl Limits {
         Self { now, next: None }
     }
 
-    /// Whether what began at `since` has lasted for `length`.
+    /// Whether `length` has elapsed since `since`.
     pub fn over(&mut self, since: Steady, length: Duration) -> bool {
         self.reached(since + length)
     }
 
-    /// Whether this moment has come.
+    /// Whether the deadline has been reached.
     pub fn reached(&mut self, at: Steady) -> bool {
         let reached = at <= self.now;
         if !reached {
@@ -84,7 +83,7 @@ impl Limits {
         reached
     }
 
-    /// The first limit that was asked about and has not been reached.
+    /// The earliest checked deadline that has not been reached.
     pub const fn next(&self) -> Option<Steady> {
         self.next
     }

@@ -1,4 +1,4 @@
-//! What the product acts on: a workload of `apps/v1`, a Job or an Argo Rollout, by name and as it was last seen.
+//! Workload references and views: the `apps/v1` kinds, Jobs and Argo Rollouts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,20 +18,20 @@ pub enum WorkloadKind {
     DaemonSet,
     ReplicaSet,
     Job,
-    /// Of Argo Rollouts: it replaces pods as a Deployment does, through canaries.
+    /// An Argo Rollout, which manages ReplicaSets like a Deployment.
     Rollout,
 }
 
 impl WorkloadKind {
-    /// Those of `apps/v1`, whose templates can be changed: what files are about.
+    /// The `apps/v1` kinds, whose templates can be edited in manifests.
     pub const ALL: [Self; 4] = [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet];
-    /// Those that other tools recommend values for.
+    /// The kinds that other tools recommend values for.
     pub const RECOMMENDED: [Self; 5] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout];
     pub const GROUP: &'static str = "apps";
     pub const API_VERSION: &'static str = "apps/v1";
 
-    /// The kind that a manifest names.
+    /// Parses a manifest's `kind`.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().chain([Self::Job, Self::Rollout]).find(|kind| kind.name() == name)
     }
@@ -75,17 +75,17 @@ impl WorkloadKind {
         }
     }
 
-    /// Whether its pods belong to a ReplicaSet for each template.
+    /// Whether it manages one ReplicaSet per template.
     pub const fn has_replica_sets(self) -> bool {
         matches!(self, Self::Deployment | Self::Rollout)
     }
 
-    /// Whether a patch may name only some of its containers. The lists of a custom resource have no keys: they are replaced whole.
+    /// Whether a patch can merge containers by name. A custom resource has no merge keys, so its lists are replaced.
     pub const fn merges_containers(self) -> bool {
         !matches!(self, Self::Rollout)
     }
 
-    /// Every spelling kubectl takes: kind, plural, short name, with or without the group.
+    /// Parses any spelling that kubectl accepts: kind, plural or short name, with or without the group.
     pub fn parse(text: &str) -> Option<Self> {
         let lower = text.to_ascii_lowercase();
         let bare = lower.strip_suffix(".v1.apps").or_else(|| lower.strip_suffix(".apps")).unwrap_or(&lower);
@@ -113,7 +113,7 @@ impl fmt::Display for WorkloadKind {
     }
 }
 
-/// A workload by kind, namespace and name. No UID: this is what a recommendation file can say.
+/// A workload by kind, namespace and name. It has no UID, because a recommendation file has none.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct WorkloadRef {
     pub kind: WorkloadKind,
@@ -122,54 +122,52 @@ pub struct WorkloadRef {
 }
 
 impl fmt::Display for WorkloadRef {
-    /// `deployment/web`: what a person types; the namespace is said beside it where it matters.
+    /// `deployment/web`, without the namespace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.kind.singular(), self.name)
     }
 }
 
-/// A workload as it was last seen in the cluster.
+/// The last observed state of a workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WorkloadView {
     pub reference: WorkloadRef,
     pub uid: String,
     pub terminating: bool,
-    /// `.spec.replicas`, or for a DaemonSet the number of nodes it wants a pod on.
+    /// `.spec.replicas`, or a DaemonSet's desired number of scheduled pods.
     pub replicas: u64,
-    /// Requests and limits of the template's containers and sidecars: what a pod is born with.
+    /// Requests and limits of the template's containers and sidecars.
     pub template: ContainerResources,
-    /// What the template names of the pod's own values (`spec.resources`).
+    /// The template's pod-level resources (`spec.resources`).
     pub own: Resources,
-    /// The revision that the template says it carries (its annotation `kapr.dev/revision`).
+    /// The template's `kapr.dev/revision` annotation.
     pub carries: Option<String>,
     /// The hash label value of pods of the current template (`pod-template-hash`, `controller-revision-hash`).
-    /// `None` where it cannot be told.
+    /// `None` if unknown.
     pub template_hash: Option<String>,
     /// UIDs of the objects that own the pods directly: the ReplicaSets of a Deployment, otherwise its own UID.
     pub pod_owners: BTreeSet<String>,
-    /// The label selector as a query string: what the pod watch asks for.
+    /// The label selector as a query string, for the pod watch.
     pub selector: String,
-    /// The labels of the template's pods: what a `PodDisruptionBudget` selects.
+    /// The template's pod labels, for matching `PodDisruptionBudget`s.
     pub pod_labels: BTreeMap<String, String>,
-    /// Other controllers that change the same resources, each as a sentence fragment (`HorizontalPodAutoscaler "web"
-    /// scales on cpu`), found by the adapter when it was asked to look.
+    /// Other controllers that act on the same resources. Loaded only on request.
     pub rivals: Vec<Rival>,
-    /// Workloads that have the same pods: the ReplicaSets of a Deployment that have any, and the Deployment of a ReplicaSet.
+    /// Workloads that share its pods: a Deployment's non-empty ReplicaSets, or a ReplicaSet's Deployment.
     pub relatives: Vec<Relative>,
-    /// New pods may come from a template before the present one: a Deployment that does not roll it out (`.spec.paused`),
-    /// or a StatefulSet that keeps some of its pods back (a `partition`).
+    /// New pods may come from an older template: a paused Deployment, or a StatefulSet with a `partition`.
     pub is_paused: bool,
-    /// Who brings its manifest again and again.
+    /// The tool that manages its manifest, such as Flux, Argo CD or Helm.
     pub delivery: Option<Delivery>,
 }
 
 impl WorkloadView {
-    /// Whether pods that are born from now on have every value of the recommendation.
+    /// Whether new pods get every target value.
     pub fn new_pods_have(&self, target: &ContainerResources) -> bool {
         !self.is_paused && carries(&self.template, target)
     }
 
-    /// Whether the pod is one of this workload's own (the selector may match others too).
+    /// Whether the workload owns the pod. The selector may also match other pods.
     pub fn owns(&self, pod: &PodView) -> bool {
         pod.owner_uid.as_deref().is_some_and(|owner| self.pod_owners.contains(owner))
     }
@@ -182,14 +180,14 @@ pub struct Relative {
     pub uid: String,
 }
 
-/// Somebody else who acts on the resources of the same pods.
+/// Another controller that acts on the resources of the same pods.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Rival {
-    /// It scales on shares of requests: changed ones move its targets.
+    /// An HPA that scales on utilization, so changing requests shifts its targets.
     Hpa(Scaler),
     /// A VerticalPodAutoscaler that updates pods by itself.
     Vpa { name: String, mode: String },
-    /// What the workload belongs to.
+    /// The workload's owner.
     Owner(Owner),
 }

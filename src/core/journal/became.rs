@@ -1,4 +1,4 @@
-//! What became of a run, for somebody who worked on it and lost it: a process that stood still knows nothing of it.
+//! A description of what happened to a run after this process lost its lease.
 
 use jiff::Timestamp;
 
@@ -6,7 +6,7 @@ use super::{Record, Run, Stage};
 use crate::core::rollout::outcome::Ending;
 
 impl Record {
-    /// What others did with a run since it was `known`, as a sentence; `None` when the record tells nothing new.
+    /// Describes what other processes did with the run since `known`; `None` if the record shows nothing new.
     pub fn became_of(&self, known: &Run) -> Option<String> {
         let run = self.run.as_ref()?;
         let time = |at: Timestamp| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string();

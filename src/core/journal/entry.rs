@@ -1,4 +1,4 @@
-//! What may be written to a record: the entries, in the words of the file format. What they mean is said by the fold.
+//! Record entries, as they are serialized. `run.rs` defines their effect on a run.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::core::rollout::cause::Cause;
 use crate::core::rollout::outcome::{Ending, Stop};
 use crate::core::startup::StartupCheck;
 
-/// One write to the record: what one process said at one moment.
+/// One atomic write to the record.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Append {
@@ -35,11 +35,11 @@ pub struct Append {
 #[serde(tag = "entry", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Entry {
     RunStarted(Box<RunStarted>),
-    /// Pods taken by a step, with what they had. Always written before the first of them is patched.
+    /// The pods that a step selected, with their baselines. Always written before any of them is patched.
     Taken {
         step: usize,
         wanted: usize,
-        /// Distinct baselines; `pods` point into it.
+        /// Distinct baselines, indexed by `pods`.
         blocks: Vec<ContainerResources>,
         pods: Vec<TakenPod>,
     },
@@ -47,16 +47,15 @@ pub enum Entry {
     AtTarget {
         step: usize,
         pods: usize,
-        /// `metadata.generation` of the pods of this run: a later process that finds the same number knows that nobody
-        /// has changed the pod's spec since.
+        /// `metadata.generation` of the run's pods, so that a resumed run can tell that their specs are unchanged.
         #[serde(default, skip_serializing_if = "Generations::is_empty")]
         generations: Generations,
     },
-    /// The pause is over; the analysis of the step begins.
+    /// The pause is over and the step's analysis starts.
     Analyzing {
         step: usize,
     },
-    /// What one round of questions found, as far as it is news.
+    /// The new measurements from one batch of queries.
     Looked {
         step: usize,
         looks: Vec<Look>,
@@ -64,14 +63,15 @@ pub enum Entry {
     Passed {
         step: usize,
     },
-    /// Pods the run will not touch again.
+    /// Pods that the run excludes from now on.
     LeftAlone {
         why: LeftAlone,
         pods: Vec<PodUid>,
     },
-    /// Every step passed; from now on there may be admission policies of this run.
+    /// Every step passed. From now on, admission policies of this run may exist.
     Persisting,
-    /// The template shall get the proven values. Takes a finished run up again. `until`: somebody else brings the manifest.
+    /// Adoption of the validated values is requested. Reopens a finished run. `until` is the deadline for an external
+    /// deploy.
     Adopt {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Timestamp>,
@@ -85,32 +85,32 @@ pub enum Entry {
     /// A trial pod may exist from now on.
     TrialPodRequested,
     TrialPodDeleted,
-    /// The template is about to get the values, or to lose them again.
+    /// The pod template is about to be updated or reverted.
     Adopting(Box<Adoption>),
-    /// The template is what it was before an adoption, and nobody is held.
+    /// The adoption was reverted and the workload is no longer paused.
     TemplateRestored,
-    /// The template was seen to carry the revision that waited for it.
+    /// The pod template was observed with the pending revision.
     Persisted {
         revision: Revision,
     },
-    /// Seen: no admission policy of ours acts on the workload any more.
+    /// Observed: none of kapr's admission policies applies to the workload any more.
     PersistenceCleared,
-    /// Seen: what waited for the template before the run that is undone waits for it again.
+    /// Observed: the policy that the rolled-back run had removed is active again.
     PersistenceRestored,
     RollbackStarted {
         cause: Cause,
-        /// The run was aborted: pods keep what they have, and only what they ask for beyond that is taken back.
+        /// The run was aborted: pods keep their applied values, and only pending resizes are cancelled.
         #[serde(default, skip_serializing_if = "is_false")]
         keeps: bool,
     },
-    /// Another process goes on with the run. Takes wishes out that were meant for the one before.
+    /// A process resumed the run. Clears any supersede request meant for the previous one.
     Resumed,
-    /// The process stopped; the run did not.
+    /// The process stopped, and the run is unfinished.
     Stopped(Stop),
     Ended {
         ending: Ending,
         not_restored: Vec<Box<str>>,
-        /// Pods of others that had to leave for those of the run.
+        /// Pods preempted for this run.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         preempted: Vec<String>,
     },
@@ -121,7 +121,7 @@ pub enum Entry {
     Allowed {
         revision: Revision,
     },
-    /// Another operator wants the workload for this revision.
+    /// Another process requests to supersede the run with this revision.
     Wish {
         revision: Revision,
     },
@@ -144,13 +144,13 @@ pub struct RunStarted {
     pub origin: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub supersedes: Option<u32>,
-    /// What was measured of the metrics server before the run, where there is an analysis.
+    /// Prometheus properties measured before the run, if it has an analysis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<Server>,
-    /// What the containers had used before it, where the run was to know.
+    /// The containers' usage history, if the run required it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Found>,
-    /// Its pods have requests and limits of their own (`spec.resources`), which follow their containers.
+    /// The pods have pod-level resources (`spec.resources`), which are resized along with the containers.
     #[serde(default, skip_serializing_if = "is_false")]
     pub whole_pods: bool,
     /// Version of this program.
@@ -162,13 +162,13 @@ pub struct RunStarted {
 pub struct TakenPod {
     pub uid: PodUid,
     pub name: Box<str>,
-    /// Index into `blocks`: requests and limits of the touched containers before this run.
+    /// Index into the entry's list of baselines.
     pub baseline: usize,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restarts: Restarts,
 }
 
-/// `metadata.generation` by pod: nearly all pods of a workload have the same.
+/// `metadata.generation` by pod, compressed: nearly all pods of a workload share one value.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Generations {
@@ -178,7 +178,7 @@ pub struct Generations {
 }
 
 impl Generations {
-    /// Of these pods; the most frequent number becomes the common one.
+    /// The most frequent generation becomes the common one.
     pub fn of(pods: &[(PodUid, i64)]) -> Self {
         let mut counts = BTreeMap::<i64, usize>::new();
         for (_, generation) in pods {
@@ -201,20 +201,20 @@ impl Generations {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum LeftAlone {
-    /// Somebody else changed its resources.
+    /// Another client changed its resources.
     Foreign,
-    /// Stayed Deferred, and the policy says skip.
+    /// It stayed Deferred, and the policy is to skip it.
     Skipped,
-    /// Cannot have the values where it runs, and the policy says evict.
+    /// It does not fit on its node, and the policy is to evict it.
     Evicted,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives a reference")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 pub(super) const fn is_false(value: &bool) -> bool {
     !*value
 }
 
-/// The first format that knows of templates that are changed by kapr.
+/// The first format with adoption.
 const ADOPTS: u32 = 3;
 /// The first format with startup checks. An older reader would skip the check, or leave its trial pod behind.
 const STARTUP_CHECKS: u32 = 5;
@@ -225,7 +225,8 @@ impl Append {
         Self { schema, at, by, entries }
     }
 
-    /// A run that may hold its workload is not to be taken up, or superseded, by who does not know that.
+    /// Raises the format to what the record's state requires. For example, a version without adoption must not resume
+    /// or supersede a run that may have paused its workload.
     #[must_use]
     pub fn on(mut self, record: &Record) -> Self {
         if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
@@ -239,8 +240,8 @@ impl Append {
 }
 
 impl Entry {
-    /// The first format that can say it. Who knows only the first one would take an abort for a rollback; who knows only the
-    /// second one would leave a workload held; who knows only the third one would not restore what pods have of their own.
+    /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
+    /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     const fn schema(&self) -> u32 {
         if matches!(self, Self::RunStarted(started) if started.policy.verify_startup.is_some())
             || matches!(self, Self::Startup { .. })
@@ -269,12 +270,12 @@ impl Entry {
         if is_second { 2 } else { 1 }
     }
 
-    /// Whether the entry may follow the end of a run: to undo it, or to check and keep its values.
+    /// Whether the entry may follow the end of a run: to roll it back, or to check and persist its values.
     pub(super) const fn reopens_run(&self) -> bool {
         matches!(self, Self::RollbackStarted { .. } | Self::Adopt { .. } | Self::Startup { .. })
     }
 
-    /// The entry's name in the file format, for messages.
+    /// The entry's serialized name, for messages.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::RunStarted(_) => "runStarted",

@@ -1,4 +1,4 @@
-//! What is kept of finished runs: their summaries and the deny-list.
+//! The compacted part of a record: summaries of finished runs, the deny-list and the persistence state.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::core::rollout::cause::Cause;
 use crate::core::rollout::outcome::Ending;
 use crate::core::startup::StartupCheck;
 
-/// A finished run, folded.
+/// The summary of a finished run.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RunSummary {
@@ -31,7 +31,7 @@ pub struct RunSummary {
     pub steps: Vec<StepRecord>,
     /// Distinct baselines and how many pods had each.
     pub before: Vec<(ContainerResources, usize)>,
-    /// Pods of others that had to leave for those of the run.
+    /// Pods preempted for this run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,25 +57,24 @@ pub struct Denial {
     pub target: ContainerResources,
 }
 
-/// What stays of a record when its finished runs are folded: written as one value beside the entries.
+/// The compacted history of a record, stored as one value next to the entries.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Folded {
     pub runs: Vec<RunSummary>,
     pub denied: BTreeMap<String, Denial>,
-    /// The run whose values admission policies bring or keep.
+    /// The run whose values admission policies persist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistence: Option<Persistence>,
-    /// What waited for the template until the last run began, and waits again when that is undone.
+    /// The pending persistence that the last run removed. Rolling that run back restores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub displaced: Option<Persistence>,
-    /// A run that is not over and whose entries are not in the record any more. Only as it is written: the fold begins
-    /// with it.
+    /// A snapshot of a run whose entries are no longer in the record. Set only in stored form: replay starts from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfinished: Option<Box<KeptRun>>,
 }
 
-/// What may be in force of admission policies. Written before the first of them is.
+/// The admission policies that may be active. Recorded before any is created.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Persistence {
@@ -83,7 +82,7 @@ pub struct Persistence {
     pub revision: Revision,
     pub mode: Persist,
     pub since: Timestamp,
-    /// When the template was first seen to carry the values.
+    /// When the pod template was first observed with the values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persisted: Option<Timestamp>,
 }

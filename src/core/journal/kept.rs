@@ -1,5 +1,4 @@
-//! A run that is not over, as one value beside the entries: what a record carries of a run that is superseded, and of
-//! one whose entries are gone. Nothing is left out: reading it back gives the run as it was.
+//! A lossless snapshot of a run, stored next to the entries when the run is superseded or its entries were lost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +17,6 @@ use crate::core::resources::ContainerResources;
 use crate::core::rollout::outcome::Stop;
 use crate::core::startup::StartupCheck;
 
-/// The run so far.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KeptRun {
@@ -27,7 +25,7 @@ pub struct KeptRun {
     by: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     takeovers: Vec<Takeover>,
-    /// Distinct baselines; `pods` point into it.
+    /// Distinct baselines, indexed by `pods`.
     blocks: Vec<ContainerResources>,
     pods: Vec<KeptPod>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -56,7 +54,7 @@ pub struct KeptRun {
 struct KeptPod {
     uid: PodUid,
     name: Box<str>,
-    /// Index into `blocks`.
+    /// Index into the snapshot's list of baselines.
     baseline: usize,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     restarts: Restarts,

@@ -1,7 +1,7 @@
-//! The record of a workload: append-only entries, and the state that is their fold. Resuming is folding.
+//! The record of a workload: an append-only journal, and the state replayed from it. Resuming a run is a replay.
 //!
-//! Entries are written before what they announce is done, so a process that dies at any moment leaves a record that
-//! covers every pod it may have touched. Reading and writing are the store's business (`store/`).
+//! Entries are written ahead of the actions they describe, so after a crash the record covers every pod that may have
+//! been touched. `store/` does the I/O.
 
 mod became;
 mod entry;
@@ -27,21 +27,21 @@ use super::rollout::cause::Cause;
 use super::rollout::outcome::Ending;
 use super::startup::StartupCheck;
 
-/// The newest format that is read. A reader that meets a higher one refuses to go on rather than guess; each append is
-/// written in the lowest that can say it.
+/// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
+/// can represent it.
 pub const SCHEMA: u32 = 5;
 
-/// Finished runs that stay in the record.
+/// The number of finished runs that the record retains.
 pub const KEPT_RUNS: usize = 10;
-/// The state of a workload's record: the fold of its entries.
+/// A workload's record, replayed from its entries.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Record {
     pub folded: Folded,
-    /// The last run, finished or not. Whole until the next one starts.
+    /// The last run, finished or not. It is compacted when the next one starts.
     pub run: Option<Run>,
     pub wish: Option<(Revision, String)>,
-    /// As it was read, it holds passwords or tokens that an earlier version wrote. They are not taken over, and go with the
-    /// next write that replaces it.
+    /// The stored record contains passwords or tokens from an earlier version. They are redacted on load and removed by
+    /// the next full rewrite.
     pub had_secrets: bool,
 }
 
@@ -52,7 +52,7 @@ pub struct Validated<'a> {
     pub by: &'a str,
     /// When its last step passed.
     pub at: Timestamp,
-    /// What its pods had before, the most frequent first.
+    /// The distinct baselines, most frequent first.
     pub before: Vec<ContainerResources>,
 }
 
@@ -65,7 +65,7 @@ pub enum JournalError {
 }
 
 impl Record {
-    /// Folds appends in the order they were written.
+    /// Replays appends in the order they were written.
     pub fn fold(folded: Folded, appends: impl IntoIterator<Item = Append>) -> Result<Self, JournalError> {
         let mut folded = folded;
         let run = folded.unfinished.take().map(|kept| kept.run()).transpose()?;
@@ -84,7 +84,7 @@ impl Record {
         }
     }
 
-    /// The next state after one more write.
+    /// Applies one more write.
     pub fn append(mut self, append: Append) -> Result<Self, JournalError> {
         if append.schema > SCHEMA {
             return Err(JournalError::NewerSchema(append.schema));
@@ -103,11 +103,11 @@ impl Record {
         self.run.as_ref().filter(|run| !run.is_ended())
     }
 
-    /// The last run that ended with every step passed, if it is still kept.
+    /// The last validated run that the record still retains.
     pub fn validated(&self) -> Option<Validated<'_>> {
         let end = self.run.as_ref().and_then(|run| match &run.stage {
             Stage::Ended { ending, at, .. } if ending.is_validated() => Some((run, at)),
-            // Every step has passed; the values are on their way into the template.
+            // Every step has passed, and the values are being persisted.
             Stage::Persisting { since } => Some((run, since)),
             Stage::Ended { .. }
             | Stage::Stepping { .. }
@@ -117,7 +117,7 @@ impl Record {
         });
         if let Some((run, at)) = end {
             let before = run.baseline_blocks();
-            // What was done with the template came later, and proved nothing.
+            // A later adoption does not change the validation time.
             let at = run.steps.last().and_then(|step| step.passed).unwrap_or(*at);
             return Some(Validated { started: &run.started, by: &run.by, at, before });
         }
@@ -149,7 +149,7 @@ impl Record {
         self.folded.denied.get(revision.full())
     }
 
-    /// What is kept when a run starts that does not build on the one before: summaries and the deny-list.
+    /// The compacted history for a new run that supersedes nothing: summaries and the deny-list.
     pub fn folded_up(&self, next_run: u32, at: Timestamp) -> Folded {
         let mut folded = self.folded.clone();
         folded.runs.extend(self.run.as_ref().map(|run| run.summary(next_run, at)));
@@ -157,8 +157,8 @@ impl Record {
         folded
     }
 
-    /// The record as one value, with the run that it holds: what a superseding run builds on, whatever the number of runs
-    /// before it, and what is written again when the entries are gone.
+    /// The whole record as one value, including its run. A superseding run starts from it, and a deleted record is
+    /// rewritten from it.
     pub fn kept(&self) -> Folded {
         Folded { unfinished: self.run.as_ref().map(|run| Box::new(KeptRun::of(run))), ..self.folded.clone() }
     }
@@ -227,7 +227,7 @@ impl Record {
         let mut intents = BTreeMap::new();
         let (mut former, mut adoption) = (Vec::new(), None);
         let has_trial_pod = self.run.as_ref().is_some_and(|old| old.has_trial_pod);
-        // A run that supersedes another one is undone to what was before both.
+        // A superseding run rolls back to the state before both runs.
         if started.supersedes.is_none() {
             self.folded.displaced = None;
         }
@@ -240,7 +240,7 @@ impl Record {
                 former.clone_from(&old.former);
                 former.push(old.started.target.clone());
                 adoption.clone_from(&old.adoption);
-                // What others have changed is for the new run to judge, like every pod that it finds.
+                // The new run evaluates foreign pods afresh, like any other pod.
                 intents.clone_from(&old.intents);
                 intents.retain(|_, intent| intent.fate != Fate::Foreign);
                 for intent in intents.values_mut() {

@@ -1,4 +1,4 @@
-//! What the record says of persistence, beyond the run that began it.
+//! Persistence state in the record, which outlives the run that created it.
 
 use jiff::Timestamp;
 
@@ -17,18 +17,18 @@ impl Persistence {
         Self { run: run.run, revision: run.revision.clone(), mode: run.policy.persist, since, persisted: None }
     }
 
-    /// The values are not in the template yet.
+    /// Whether the values are not in the pod template yet.
     pub const fn is_waiting(&self) -> bool {
         self.persisted.is_none()
     }
 }
 
 impl Record {
-    /// What is to be written now that the workload was seen: its template carries what a run has proven. It does not matter
-    /// who put the policy in force that brought it there.
+    /// The `Persisted` entry to write if the workload's template now has a validated revision, regardless of who
+    /// installed the policy.
     pub fn news(&self, workload: &WorkloadView) -> Option<Entry> {
         let carries = workload.carries.as_deref()?;
-        // While a run works, it is the one who says where it stands.
+        // An active run records its own state.
         if self.active().is_some() {
             return None;
         }
@@ -41,7 +41,7 @@ impl Record {
             .then(|| Entry::Persisted { revision: started.revision.clone() })
     }
 
-    /// Finished runs, the last one first.
+    /// Finished runs, newest first.
     fn finished(&self) -> impl Iterator<Item = (&RunStarted, &Ending)> {
         let last = self.run.as_ref().and_then(|run| match &run.stage {
             Stage::Ended { ending, .. } => Some((&run.started, ending)),
@@ -54,7 +54,7 @@ impl Record {
         last.into_iter().chain(self.folded.runs.iter().rev().map(|run| (&run.started, &run.ending)))
     }
 
-    /// The values that finished runs may have left on pods, with their numbers, the last one first.
+    /// The values that finished runs may have left on pods, with their run numbers, newest first.
     pub fn left_on_pods(&self) -> Vec<(u32, ContainerResources)> {
         let leaves = |ending: &Ending| match ending {
             Ending::ValidatedWithoutPersistence
@@ -66,7 +66,7 @@ impl Record {
         self.finished().filter(|(_, ending)| leaves(ending)).map(|(run, _)| (run.run, run.target.clone())).collect()
     }
 
-    /// The aborted run that has brought one of these values, where no other run has proven it.
+    /// The aborted run that set one of these values, unless another run has validated it.
     pub fn unproven(&self, values: &ContainerResources) -> Option<u32> {
         let of = |block: &ContainerResources, name: &String, key: Key| block.get(name).and_then(|block| block.get(key));
         let brought_by = |name: &String, key: Key, value: u64| {
@@ -83,7 +83,7 @@ impl Record {
         values.iter().find_map(|(name, block)| block.present().find_map(|(key, value)| brought_by(name, key, value)))
     }
 
-    /// What new pods get from a policy although the template says otherwise.
+    /// The values that an admission policy sets on new pods, overriding the template.
     pub fn given_to_new_pods(&self) -> Option<&ContainerResources> {
         let known =
             self.folded.persistence.as_ref().filter(|known| known.is_waiting() && known.mode == Persist::Pods)?;
@@ -117,18 +117,18 @@ impl Record {
         }
     }
 
-    /// Whether a run is at work before which these values were kept. Those of a run that it supersedes never were.
+    /// Whether this persistence belongs to a validated run before the active one. A superseded run never qualifies.
     fn is_of_earlier_run(&self, known: &Persistence) -> bool {
         let was_kept = |run: &RunSummary| run.started.run == known.run && run.ending.is_validated();
         self.active().is_some() && self.folded.runs.iter().any(was_kept)
     }
 
-    /// Whether the run that is not over has to take policies away before it goes on. `undoes`: it is about to be undone.
+    /// Whether the active run must remove pending policies before it continues. `undoes` is set if a rollback follows.
     pub fn has_to_clear(&self, undoes: bool) -> bool {
         let waiting = self.folded.persistence.as_ref().filter(|known| known.is_waiting());
         let (Some(run), Some(known)) = (self.active(), waiting) else { return false };
         match run.stage {
-            // A policy would change the template beside whoever adopts.
+            // A policy would modify the template concurrently with the adoption.
             Stage::Persisting { .. } => undoes || run.adoption.is_some(),
             Stage::RollingBack { .. } => !self.is_of_earlier_run(known),
             Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } => !undoes,
@@ -136,7 +136,7 @@ impl Record {
         }
     }
 
-    /// What kept the values of an earlier run until the present one began: to be ordered again when that is undone.
+    /// The request that reinstalls an earlier run's policy if the current run is rolled back.
     pub fn kept_before(&self, workload: &WorkloadRef) -> Option<Order> {
         let waits = |known: &&Persistence| known.is_waiting() && self.is_of_earlier_run(known);
         let known = self.folded.displaced.as_ref().or(self.folded.persistence.as_ref().filter(waits))?;
@@ -145,7 +145,7 @@ impl Record {
         Some(Order { mode: known.mode, ..Order::of(workload, &run.started, &run.by, &before) })
     }
 
-    /// A run that waited for its persistence has come to another end.
+    /// Updates the outcome of a validated run when its persistence state changes.
     fn end_differently(&mut self, run: u32, now: &Ending) {
         let change = |ending: &mut Ending| {
             if may_be_carried(ending) {
@@ -161,7 +161,7 @@ impl Record {
     }
 }
 
-/// The values were found right, and the template may come to have them.
+/// Whether the run is validated and may still be persisted.
 fn may_be_carried(ending: &Ending) -> bool {
     matches!(ending, Ending::ValidatedWithoutPersistence | Ending::ValidatedAwaitingPersistence)
 }

@@ -1,4 +1,4 @@
-//! Who writes down that the template carries the values, and what is written of a run that does not wait any more.
+//! Tests of the persistence state in the record.
 
 use std::collections::BTreeMap;
 
@@ -47,11 +47,11 @@ fn outcome(record: &Record) -> Ending {
 }
 
 #[test]
-fn a_template_that_carries_the_values_is_news_once() {
+fn a_template_with_the_values_is_recorded_once() {
     let waiting = record(awaiting());
     assert!(waiting.folded.persistence.as_ref().unwrap().is_waiting());
     assert_eq!(waiting.news(&workload(None, "100m")), None);
-    // The annotation alone proves nothing, and neither do the values.
+    // Both the annotation and the values are required.
     assert_eq!(waiting.news(&workload(Some('a'), "100m")), None);
     assert_eq!(waiting.news(&workload(None, "250m")), None);
     let news = waiting.news(&workload(Some('a'), "0.25")).unwrap();
@@ -70,29 +70,29 @@ fn a_policy_that_an_administrator_applied_counts_too() {
 }
 
 #[test]
-fn a_cleared_run_waits_for_nothing() {
+fn a_cleared_run_is_no_longer_pending() {
     let cleared = record([awaiting(), vec![Entry::PersistenceCleared]].concat());
     assert_eq!((outcome(&cleared), cleared.folded.persistence), (Ending::ValidatedWithoutPersistence, None));
 }
 
 #[test]
-fn what_a_later_run_finds_is_written_to_the_earlier_one() {
+fn clearing_for_a_later_run_updates_the_earlier_outcome() {
     let later = vec![Entry::PersistenceCleared, started(2, 'b', Persist::None)];
     let now = record([awaiting(), later].concat());
     assert_eq!(now.folded.runs[0].ending, Ending::ValidatedWithoutPersistence);
-    // A run at work speaks for itself.
+    // Nothing is recorded while a run is active.
     assert_eq!(now.news(&workload(Some('a'), "250m")), None);
 }
 
 #[test]
-fn only_the_mode_for_pods_gives_something_to_new_pods() {
+fn only_persist_pods_overrides_new_pods() {
     assert_eq!(record(awaiting()).given_to_new_pods(), None);
     let pods = vec![started(1, 'a', Persist::Pods), Entry::Persisting, ended(Ending::ValidatedAwaitingPersistence)];
     assert_eq!(record(pods).given_to_new_pods(), Some(&containers(&[("app", "requests.cpu=250m")])));
 }
 
 #[test]
-fn what_an_aborted_run_has_brought_is_unproven_until_another_one_proves_it() {
+fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
     let had = |cpu: &str| containers(&[("app", &format!("requests.cpu={cpu}"))]);
     let run = |number: u32, before: &str, ending: Ending| {
         let pod = TakenPod { uid: PodUid::new("a"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };

@@ -1,4 +1,4 @@
-//! A run as the record tells it, and how each entry changes it.
+//! The recorded state of a run, and the effect of each entry on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::core::rollout::cause::Cause;
 use crate::core::rollout::outcome::{Ending, Stop};
 use crate::core::startup::StartupCheck;
 
-/// A pod the run has or had an intent for.
+/// The recorded state of a pod that the run has selected.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Intent {
     pub name: Box<str>,
@@ -28,57 +28,58 @@ pub struct Intent {
     pub baseline: Arc<ContainerResources>,
     pub restarts: Restarts,
     pub fate: Fate,
-    /// When the run last wrote down that the pod was at its target and ready, and its generation then.
+    /// When the pod was last recorded as at target and ready, and its generation at that time.
     pub settled: Option<(Timestamp, i64)>,
 }
 
-/// What the run means to do with a pod.
+/// The run's disposition of a pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Fate {
-    /// Brought to target by this step.
+    /// Selected by this step.
     Taken {
         step: usize,
     },
-    /// Touched by a superseded run and not (yet) taken by this one: goes back to its baseline.
+    /// Touched by a superseded run and not selected by this one so far. It returns to its baseline unless it is
+    /// selected.
     Released,
     Skipped,
-    /// Goes back to its baseline and is evicted; its successor takes its place.
+    /// Restored to its baseline and evicted. Its replacement takes its slot.
     Evicted,
     Foreign,
 }
 
-/// A run as the record tells it.
+/// The recorded state of a run.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Run {
     pub started: RunStarted,
     pub at: Timestamp,
     pub by: String,
-    /// Who went on with it after another operator, in this order.
+    /// Changes of operator, in order.
     pub takeovers: Vec<Takeover>,
     pub intents: BTreeMap<PodUid, Intent>,
-    /// Targets of the runs that this one superseded, whose values its pods may still hold.
+    /// Targets of superseded runs, which the pods may still have.
     pub former: Vec<ContainerResources>,
     pub stage: Stage,
     pub steps: Vec<StepRecord>,
-    /// Why the last process stopped, if it said so.
+    /// Why the last process stopped, if it recorded that.
     pub stopped: Option<Stop>,
-    /// When the process that works now took the run up from another one: waits count from here.
+    /// When the run was last resumed. Timeouts count from here.
     pub resumed: Option<Timestamp>,
     pub last_entry_at: Timestamp,
-    /// Of the step that is analysed.
+    /// The state of the current step's analysis.
     pub analysis: Option<AnalysisState>,
-    /// What the run has done to the template, or was about to.
+    /// The run's completed or intended change to the pod template.
     pub adoption: Option<Progress>,
     /// `None` without `--verify-startup`.
     pub startup: Option<StartupCheck>,
     /// A trial pod of this run, or of the one it superseded, may exist.
     pub has_trial_pod: bool,
-    /// Pods of others that the scheduler has ended for those of this run, as `namespace/name`.
+    /// Pods preempted for this run, as `namespace/name`.
     pub preempted: Vec<String>,
 }
 
-/// Another operator than the one before went on with a run, or undid it after its end.
+/// A different operator resumed the run, or reopened it after it ended.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Takeover {
@@ -89,7 +90,7 @@ pub struct Takeover {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Stage {
-    /// The next thing to do is this step.
+    /// This step is next or in progress.
     Stepping {
         step: usize,
     },
@@ -97,19 +98,19 @@ pub enum Stage {
         step: usize,
         since: Timestamp,
     },
-    /// The pause is over; the live signals are judged.
+    /// The pause is over and the analysis is running.
     Analyzing {
         step: usize,
         since: Timestamp,
     },
-    /// Every step passed; what keeps the values is being put into the cluster.
+    /// Every step passed, and the values are being persisted.
     Persisting {
         since: Timestamp,
     },
     RollingBack {
         cause: Cause,
         since: Timestamp,
-        /// Pods keep what they have: the run was aborted.
+        /// The run was aborted: pods keep their applied values.
         #[serde(default, skip_serializing_if = "is_false")]
         keeps: bool,
     },
@@ -120,7 +121,7 @@ pub enum Stage {
     },
 }
 
-/// What is kept of a step for people.
+/// The history of a step, for display.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StepRecord {
@@ -129,13 +130,13 @@ pub struct StepRecord {
     pub pods: usize,
     pub at_target: Option<Timestamp>,
     pub passed: Option<Timestamp>,
-    /// What the analyses of the step saw.
+    /// The step's measurements.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub looks: Vec<Look>,
 }
 
 impl StepRecord {
-    /// As a finished run keeps it: of each look the pods that decided.
+    /// The compacted form, which keeps only the deciding pods of each measurement.
     fn folded(&self) -> Self {
         let mut kept = self.clone();
         for look in &mut kept.looks {
@@ -145,10 +146,10 @@ impl StepRecord {
     }
 }
 
-/// Pods of a look that stay in the record when its run is over.
+/// Pod samples retained per measurement in a finished run.
 const KEPT_SAMPLES: usize = 5;
 
-/// Distinct blocks with their number, most frequent first.
+/// Distinct values with their counts, most frequent first.
 pub fn most_frequent<'a>(blocks: impl Iterator<Item = &'a ContainerResources>) -> Vec<(ContainerResources, usize)> {
     let mut counts = BTreeMap::<&ContainerResources, usize>::new();
     for block in blocks {
@@ -160,7 +161,6 @@ pub fn most_frequent<'a>(blocks: impl Iterator<Item = &'a ContainerResources>) -
 }
 
 impl Run {
-    /// Whether pods go back to their baselines.
     pub const fn is_rolling_back(&self) -> bool {
         matches!(self.stage, Stage::RollingBack { .. })
     }
@@ -169,12 +169,12 @@ impl Run {
         matches!(self.stage, Stage::Ended { .. })
     }
 
-    /// Who worked on it last.
+    /// The operator that last worked on the run.
     pub fn operator(&self) -> &str {
         self.takeovers.last().map_or(&self.by, |last| &last.by)
     }
 
-    /// Notes who writes an entry with which an operator takes the run up.
+    /// Records a takeover if a different operator resumes or reopens the run.
     pub(super) fn taken_up(&mut self, entry: &Entry, at: Timestamp, by: &str) {
         let takes_up = matches!(entry, Entry::Resumed) || self.is_ended() && entry.reopens_run();
         if takes_up && self.operator() != by {
@@ -187,12 +187,12 @@ impl Run {
         most_frequent(self.intents.values().map(|intent| &*intent.baseline))
     }
 
-    /// The same without their numbers.
+    /// The same without the counts.
     pub fn baseline_blocks(&self) -> Vec<ContainerResources> {
         self.baselines().into_iter().map(|(block, _)| block).collect()
     }
 
-    /// The run as history keeps it. An unfinished one ends as superseded by the run that starts now.
+    /// The run's summary. An unfinished run is summarized as superseded by `by_run`.
     pub fn summary(&self, by_run: u32, at: Timestamp) -> RunSummary {
         let (ending, ended, not_restored) = match &self.stage {
             Stage::Ended { ending, at, not_restored } => (ending.clone(), *at, not_restored.clone()),
@@ -217,8 +217,7 @@ impl Run {
         }
     }
 
-    /// The next state of the run after one more entry. The machine in `rollout/` applies what it records to its own run
-    /// in this way, so that a resumed run cannot differ from one that never stopped.
+    /// Applies one entry. The state machine uses this too, so a resumed run cannot differ from an uninterrupted one.
     pub fn apply(&mut self, entry: Entry, at: Timestamp) -> Result<(), JournalError> {
         let illegal = |entry: &Entry, run: u32| JournalError::Illegal {
             entry: entry.name(),
@@ -300,7 +299,7 @@ impl Run {
     fn end(&mut self, ending: Ending, not_restored: Vec<Box<str>>, preempted: Vec<String>, at: Timestamp) {
         self.stage = Stage::Ended { ending, at, not_restored };
         self.adoption = self.adoption.take().and_then(Progress::over);
-        // The last count includes the ones before, as long as the cluster remembers them.
+        // The latest list repeats earlier pods until their events expire.
         self.preempted.retain(|pod| !preempted.contains(pod));
         self.preempted.extend(preempted);
     }
@@ -328,7 +327,7 @@ impl Run {
         }
     }
 
-    /// A run of so many steps has no step beyond them.
+    /// Rejects an entry for a step that the run does not have.
     fn check_step(&self, entry: &Entry) -> Result<(), JournalError> {
         let steps = self.started.policy.steps.shares().len();
         if let Entry::Taken { step, .. }
@@ -344,8 +343,8 @@ impl Run {
         Ok(())
     }
 
-    /// Times are those of the API server, as far as a process knows it. Should the one before have been ahead of it all
-    /// the same, a wait that it began has at least begun by now.
+    /// Clamps recorded start times to `at`. Times follow the API server's clock, but the previous process may still
+    /// have been ahead of it.
     fn waits_have_begun(&mut self, at: Timestamp) {
         match &mut self.stage {
             Stage::Pausing { since, .. }
@@ -361,8 +360,7 @@ impl Run {
         }
     }
 
-    /// Every pod that is taken was seen at its target. One that nobody has changed since an earlier time has been at
-    /// target since then.
+    /// Marks every selected pod as at target. A pod whose generation is unchanged keeps its earlier time.
     fn settle(&mut self, generations: &Generations, at: Timestamp) {
         if *generations == Generations::default() {
             return;
@@ -375,7 +373,7 @@ impl Run {
         }
     }
 
-    /// The record of a step; a step that takes no new pod has one too.
+    /// The record of a step, created on demand. A step that selects no new pod has one too.
     fn step(&mut self, step: usize, started: Timestamp) -> &mut StepRecord {
         let at = self.steps.iter().position(|record| record.step == step).unwrap_or_else(|| {
             self.steps.push(StepRecord { step, started, pods: 0, at_target: None, passed: None, looks: Vec::new() });
@@ -393,7 +391,7 @@ impl Run {
     ) -> Result<(), JournalError> {
         self.stopped = None;
         self.analysis = None;
-        // Pods that were born meanwhile get the values, too, or lose them.
+        // Pods can also be selected during persistence or a rollback, which does not change the stage.
         if !self.is_rolling_back() && !matches!(self.stage, Stage::Persisting { .. }) {
             self.stage = Stage::Stepping { step };
         }

@@ -1,4 +1,4 @@
-//! Secrets of the settings: none is written, and what an earlier version has written is taken out.
+//! Tests that secrets are never recorded, and that those from earlier versions are removed.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +28,14 @@ fn started() -> RunStarted {
 }
 
 #[test]
-fn the_settings_are_written_without_secrets_and_read_by_the_version_before() {
+fn settings_are_redacted_and_readable_by_format_1() {
     let written = json!(started());
     assert!(!written.to_string().contains("hunter2"), "{written}");
     assert_eq!(
         (&written["headerFiles"]["X-Other-Key"], &written["labelNames"]["pod"]),
         (&json!("key"), &json!("pod_name"))
     );
-    // The fields that the first version knows of `prometheus`; it refuses any other.
+    // The `prometheus` fields that format 1 accepts. It rejects any other.
     let known = ["url", "via", "headers", "insecureSkipTlsVerify"];
     let fields = written["policy"]["analysis"]["prometheus"].as_object().unwrap();
     assert!(fields.keys().all(|name| known.contains(&name.as_str())), "{fields:?}");
@@ -44,7 +44,7 @@ fn the_settings_are_written_without_secrets_and_read_by_the_version_before() {
 }
 
 #[test]
-fn what_an_earlier_version_wrote_is_not_taken_over() {
+fn secrets_from_an_earlier_version_are_redacted_on_load() {
     let mut written = json!(run_started());
     written["policy"]["analysis"] = json!({"evaluators": ["cpu-throttling"],
         "prometheus": {"url": SECRET, "headers": {"X-Api-Key": "hunter2"}}});
@@ -62,7 +62,7 @@ fn what_an_earlier_version_wrote_is_not_taken_over() {
     assert!(record.had_secrets);
     let prometheus = &record.run.as_ref().unwrap().started.policy.analysis.prometheus;
     assert_eq!(prometheus.url.as_deref(), Some("https://REDACTED@p.example/x?token=REDACTED"));
-    // The next one is written as a whole, and has none.
+    // A full rewrite has no secrets.
     let again = Record::fold(record.kept(), []).unwrap();
     assert!(!again.had_secrets && again.run == record.run);
     assert!(!json!(record.kept()).to_string().contains("hunter2"));

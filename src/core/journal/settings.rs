@@ -1,5 +1,5 @@
-//! A run's settings as the record has them. Versions that came before a setting read no field of `policy` that they do not
-//! know, and take no notice of one beside it: there stands what is new, where they need not know it to be safe.
+//! Serialization of a run's policy. Older versions reject unknown fields inside `policy` but ignore them next to it, so
+//! new settings that are safe to ignore are stored there.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ struct Settings {
 }
 
 pub fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
-    // Whoever made the entry: a secret does not get into the record.
+    // Redact here, so that no caller can record a secret.
     let mut policy = policy.kept();
     let prometheus = &mut policy.analysis.prometheus;
     let header_files = std::mem::take(&mut prometheus.header_files);

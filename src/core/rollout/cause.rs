@@ -1,4 +1,4 @@
-//! Why a run failed or was undone. Recorded with the denial, so every variant carries its evidence.
+//! The reason a run failed or was rolled back. Stored with the denial, so every variant carries its evidence.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::core::startup::StartupFailure;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "reason", rename_all_fields = "camelCase")]
 pub enum Cause {
-    /// The node can never hold it: 403 `NodeCapacity`, or the kubelet's condition.
+    /// The values can never fit on the node: a 403 `NodeCapacity`, or the kubelet's Infeasible condition.
     Infeasible { pod: Box<str>, message: String },
     /// Deferred for longer than `--deferred-timeout`.
     DeferredTooLong {
@@ -22,18 +22,18 @@ pub enum Cause {
         #[serde(with = "duration_text")]
         waited: Duration,
     },
-    /// A pod that had to leave did not, or nobody took its place in time.
+    /// An eviction did not complete, or no replacement pod became ready in time.
     NotReplaced {
         pod: Box<str>,
         message: String,
         #[serde(with = "duration_text")]
         waited: Duration,
     },
-    /// The kubelet tried and failed, such as a memory limit below what is in use.
+    /// The kubelet failed to apply the resize, for example a memory limit below current usage.
     ResizeFailed { pod: Box<str>, message: String },
-    /// The API server refused the patch.
+    /// The API server rejected the patch.
     Refused { pod: Box<str>, message: String },
-    /// A `ResourceQuota` or a `LimitRange` leaves no room: the namespace is at fault, not the change.
+    /// A `ResourceQuota` or `LimitRange` rejected the patch. This does not count against the revision.
     NamespaceLimit { pod: Box<str>, message: String },
     /// Not at target in time.
     ResizeTimeout {
@@ -42,13 +42,13 @@ pub enum Cause {
         #[serde(with = "duration_text")]
         waited: Duration,
     },
-    /// The patch could not be sent, or was never answered, for too long: nothing is known about the change itself.
+    /// The patch kept failing or timing out. This is no evidence about the revision.
     NotSent {
         pod: Box<str>,
         #[serde(with = "duration_text")]
         waited: Duration,
     },
-    /// The runtime settled on other values than the kubelet granted.
+    /// The actual resources settled on other values than the kubelet allocated.
     Diverged { pod: Box<str>, message: String },
     /// At target, but not ready in time.
     NotReady {
@@ -56,45 +56,45 @@ pub enum Cause {
         #[serde(with = "duration_text")]
         waited: Duration,
     },
-    /// A restart, crash or out-of-memory kill that the resize does not explain.
+    /// A restart, crash or OOM kill that the resize does not explain.
     Unhealthy { pod: Box<str>, container: String, message: String },
-    /// The analysis found the change wrong, as often as it has to be seen.
+    /// An evaluator failed the required number of measurements.
     Analysis {
         evaluator: String,
-        /// The pods that failed, with their values and lines.
+        /// The failing pods, with their values and thresholds.
         message: String,
-        /// What was asked; empty where pod status told everything.
+        /// The PromQL query; empty if the evaluator only reads pod status.
         query: String,
-        /// The ends of the windows in which it failed.
+        /// The end time of each failed window.
         seen: Vec<Timestamp>,
     },
-    /// The analysis could not tell, and the policy says that the run goes back then.
+    /// The analysis was inconclusive, and the policy requires a rollback in that case.
     Inconclusive { evaluator: String, message: String },
     /// A new pod did not start with the values.
     StartupFailed(StartupFailure),
     /// The startup check did not pass, for a reason unrelated to the values.
     StartupInconclusive { message: String },
-    /// No pod is left that the run may resize, or none that could prove the change; why, where that is not all.
+    /// No pod is left to resize or to validate the change on. The message has details, if there are any.
     NothingLeft {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         message: String,
     },
-    /// The scheduler ended pods of others, as `namespace/name`, to make room.
+    /// The scheduler preempted these pods (`namespace/name`) for the resize.
     Displaces { pods: Vec<String> },
-    /// The workload was deleted, or deleted and made again under its name.
+    /// The workload was deleted, or deleted and recreated.
     WorkloadGone { message: String },
-    /// Somebody ran `rollback`.
+    /// A user ran `rollback`.
     Asked { by: String },
 }
 
 impl Cause {
-    /// The pod has CPUs or memory of its own on the node (the static policies of the kubelet's managers): no resize in place
-    /// will ever be taken.
+    /// Whether the pod has exclusive CPUs or memory (static CPU or memory manager policy), which rules out in-place
+    /// resize.
     pub fn is_pinned(&self) -> bool {
         matches!(self, Self::Infeasible { message, .. } if message.contains("Manager policy \"static\""))
     }
 
-    /// Whether the revision goes to the deny-list: only when the change itself was found wrong.
+    /// Whether the revision is added to the deny-list: only if the values themselves caused the failure.
     pub const fn denies(&self) -> bool {
         !matches!(
             self,
@@ -109,7 +109,7 @@ impl Cause {
         )
     }
 
-    /// Whether a node was too small for the change.
+    /// Whether the cause is insufficient node capacity.
     pub const fn is_want_of_room(&self) -> bool {
         matches!(
             self,
@@ -117,7 +117,7 @@ impl Cause {
         )
     }
 
-    /// The pod that it was found on.
+    /// The pod that caused the failure, if it was a single one.
     pub fn pod(&self) -> Option<&str> {
         if let Self::Infeasible { pod, .. }
         | Self::DeferredTooLong { pod, .. }
@@ -137,7 +137,7 @@ impl Cause {
         }
     }
 
-    /// What is said beside the name of the pod: the words of the kubelet or the API server.
+    /// The kubelet's or API server's message, shown next to the pod name.
     pub fn words(&self) -> String {
         if let Self::Infeasible { message, .. }
         | Self::DeferredTooLong { message, .. }

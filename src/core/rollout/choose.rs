@@ -1,7 +1,7 @@
-//! Choosing the pods of a step, and writing down what they have before anything is changed.
+//! Pod selection for a step, and the baselines recorded before any pod is patched.
 //!
-//! A share is a promise: at no moment are more pods touched than the step allows, whatever happened to the ones before. A pod
-//! that has gone gives its place to another one; a step whose pods go again and again ends the run.
+//! A step's share is a hard limit on the number of touched pods, whatever happened to earlier ones. A deleted pod frees
+//! its slot for another pod; a step that keeps losing pods fails the run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::core::resources::{ContainerResources, Key, Resources};
 use crate::core::selection::stable_order;
 use crate::core::share::Share;
 
-/// The places of a step.
+/// The pod slots of a step.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Places {
-    /// Pods that shall be touched at the end of the step, those of the steps before included.
+    /// Pods to have touched by the end of the step, including earlier steps.
     pub wanted: usize,
-    /// Pods that are to be taken now.
+    /// Pods to select now.
     pub missing: usize,
-    /// As many pods as it may replace have gone, and one more.
+    /// The step has lost more pods than it may substitute.
     pub keeps_losing: bool,
 }
 
@@ -31,8 +31,7 @@ impl Places {
     pub(super) fn of(run: &Run, step: usize, sum: &Sum) -> Self {
         let eligible = sum.eligible();
         let wanted = share(run, step).of(eligible);
-        // A step of all pods touches whoever is there: nobody is spared by stopping. Pods that a smaller workload needs no more
-        // are no loss.
+        // If the step covers all pods, stopping would spare none. Pods removed by a scale-down do not count as lost.
         let is_whole = wanted == eligible || eligible + sum.reverted < run.started.eligible;
         let keeps_losing = !is_whole && sum.lost > wanted;
         Self { wanted, missing: wanted.saturating_sub(sum.touched()), keeps_losing }
@@ -44,13 +43,13 @@ pub(super) fn share(run: &Run, step: usize) -> Share {
     shares.get(step).or(shares.last()).copied().unwrap_or(Share::Percent(100))
 }
 
-/// Whether the last step takes everybody, a pod that comes late too.
+/// Whether the last step covers every pod, including pods created later.
 pub(super) fn takes_all(run: &Run, sum: &Sum) -> bool {
     share(run, usize::MAX).of(sum.eligible() + 1) > sum.eligible()
 }
 
-/// The next pods to take: successors of pods that had to leave, then those that a superseded run has touched, then those of the
-/// newest template, each in the stable order. So the fewest pods are disturbed, and every machine chooses the same ones.
+/// The next pods to select: replacements of evicted pods, then pods touched by a superseded run, then pods of the
+/// newest template, each in StableHash order. This disrupts the fewest pods and is the same on every machine.
 pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, count: usize) -> Vec<PodUid> {
     let free = pods.iter().filter(|(_, pod)| pod.stand == Stand::Free).map(|(uid, _)| uid);
     let mut order = stable_order(&run.started.workload_uid, free);
@@ -63,7 +62,7 @@ pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, count: usize) -> Vec
     order
 }
 
-/// The intents of pods that are taken now.
+/// The entry that records the newly selected pods and their baselines, and the pod names.
 pub(super) fn taken(
     run: &Run,
     step: usize,
@@ -87,8 +86,8 @@ pub(super) fn taken(
     (Entry::Taken { step, wanted, blocks, pods }, names)
 }
 
-/// What a container has. Less CPU is always given, unless the whole resize is put off: a boost for its start that was just taken
-/// back is not had any more.
+/// The container's effective resources. A CPU decrease always succeeds unless the whole resize is pending, so a startup
+/// boost that was just reverted is not part of the baseline.
 fn had(view: &PodView, container: &ContainerView) -> Resources {
     let mut had = resize::given(container);
     for key in [Key::RequestsCpu, Key::LimitsCpu] {
@@ -100,8 +99,8 @@ fn had(view: &PodView, container: &ContainerView) -> Resources {
     had.without_empty_limits()
 }
 
-/// What the pod has before this run touches it: what it asks for and was not given is not had. For a pod of a superseded run
-/// that is what it had before that one, and what it has now for containers that only this run touches.
+/// The pod's resources before this run, excluding values that were requested but never applied. A pod of a superseded
+/// run keeps that run's baseline, extended by the containers that only this run changes.
 fn baseline(run: &Run, view: &PodView) -> ContainerResources {
     let has = |name: &String| Some((name.clone(), had(view, view.containers.get(name.as_str())?)));
     let mut baseline = run.started.target.keys().filter_map(has).collect::<ContainerResources>();
@@ -119,12 +118,12 @@ mod tests {
     use crate::core::pod::ResizeCondition;
     use crate::core::testing::{block, pod};
 
-    /// A pod that has `has` and asks for `asks`.
+    /// `has` is the pod's status and `asks` its spec.
     #[rstest]
-    #[case::a_boost_was_taken_back("500m", "100m", false, "100m")]
-    #[case::it_has_to_wait_for_all("500m", "100m", true, "500m")]
-    #[case::more_may_never_be_given("100m", "500m", false, "100m")]
-    fn what_a_container_has(#[case] has: &str, #[case] asks: &str, #[case] waits: bool, #[case] want: &str) {
+    #[case::startup_boost_reverted("500m", "100m", false, "100m")]
+    #[case::whole_resize_pending("500m", "100m", true, "500m")]
+    #[case::increase_not_applied("100m", "500m", false, "100m")]
+    fn baseline_is_the_effective_cpu(#[case] has: &str, #[case] asks: &str, #[case] waits: bool, #[case] want: &str) {
         let [has, asks, want] = [has, asks, want].map(|cpu| block(&format!("requests.cpu={cpu}")));
         let mut pod = pod(&[("app", "")]);
         let reason =

@@ -1,5 +1,5 @@
-//! What the machine wants done, as data. The engine performs effects in order; `Record` always comes first, and nothing
-//! after it is done before it was written.
+//! Side effects of the state machine, as data. The engine performs them in order. `Record` always comes first, and no
+//! other effect runs until that write has succeeded.
 
 use crate::core::adopt;
 use crate::core::analysis::evaluator::Question;
@@ -17,17 +17,17 @@ pub enum Effect {
     Record(Vec<Entry>),
     /// Patch the pod's `resize` subresource with these keys and its UID.
     Resize(Resize),
-    /// See what the `PodDisruptionBudget`s allow at this moment.
+    /// Read the current `disruptionsAllowed` of the `PodDisruptionBudget`s.
     ReadBudgets,
-    /// Make the pod leave, through its responders and within its budgets. That it happened is seen in the pods.
+    /// Evict the pod, honoring its responders and PDBs. Completion is observed through the pod watch.
     Evict(Target),
-    /// Ask the metrics server all of these; the answers come back together.
+    /// Run these Prometheus queries; the results return as one batch.
     Ask(Vec<Question>),
-    /// Put the admission policies into the cluster that keep the values, and see them act.
+    /// Install the admission policies that persist the values, and verify that they take effect.
     Keep(Box<Order>),
-    /// Read or change the template of the workload without a pod being replaced.
+    /// Read or update the pod template without replacing pods.
     Adopt(Box<adopt::Order>),
-    /// No manifest of somebody else is waited for any more.
+    /// Stop waiting for an external deploy to apply the manifest.
     LetGo,
     /// Create, read or delete a pod of the startup check.
     Startup(Box<trial::Request>),
@@ -37,25 +37,25 @@ pub enum Effect {
 pub struct Resize {
     pub uid: PodUid,
     pub name: Box<str>,
-    /// Only the keys that differ from what the pod asks for now.
+    /// Only the keys that differ from the pod's current spec.
     pub changes: ContainerResources,
-    /// The pod's own values that go with them, see [`own`].
+    /// The matching pod-level resources, see [`own`].
     pub own: Resources,
-    /// The changed containers under `containers`, in the pod's order: the API server takes the order of a strategic merge
-    /// patch for the pod's own and answers 422 `containers may not be renamed or reordered on resize`.
+    /// The changed `containers`, in spec order. The API server reorders containers to match a strategic merge patch and
+    /// then returns 422 `containers may not be renamed or reordered on resize`.
     pub regular: Vec<String>,
-    /// Those under `initContainers`, likewise.
+    /// The changed `initContainers`, in spec order.
     pub sidecars: Vec<String>,
-    /// What every container will ask for then, if nobody else changes it.
+    /// The expected spec of every container after the patch, absent concurrent writes.
     pub expected: ContainerResources,
-    /// `metadata.generation` of the pod that this was made for.
+    /// The pod's `metadata.generation` when the patch was computed.
     pub generation: i64,
-    /// A container restarts because of it: what budgets allow has to be looked at again.
+    /// The patch restarts a container, so it counts against the PDB.
     pub restarts: bool,
 }
 
 impl Resize {
-    /// `template`: what the template names of the pod's own values.
+    /// `template` holds the pod-level resources of the pod template.
     pub fn new(view: &PodView, changes: ContainerResources, template: &Resources) -> Self {
         let mut places = changes
             .keys()
@@ -86,7 +86,7 @@ mod tests {
     use crate::core::testing::{containers, pod};
 
     #[test]
-    fn containers_are_named_in_the_order_of_the_pod() {
+    fn containers_are_listed_in_spec_order() {
         let mut view = pod(&[("app", "requests.cpu=1"), ("zoo", "requests.cpu=1"), ("side", "requests.cpu=1")]);
         for (name, position) in [("zoo", 0), ("app", 1), ("side", 0)] {
             view.containers.get_mut(name).unwrap().position = position;

@@ -1,7 +1,6 @@
-//! What happened, for people and programs: one stream that the live view, the plain lines and the JSON lines read.
+//! The event stream of a run, consumed by the live view and the plain and JSON reporters.
 //!
-//! An event is complete in itself: a reader needs no access to the rollout. Texts that came from the cluster are carried
-//! as they are; the reader makes them safe to print.
+//! Events are self-contained. Text from the cluster is passed through unchanged; reporters must sanitize it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use crate::core::revision::Revision;
 use crate::core::share::Share;
 use crate::core::workload::WorkloadRef;
 
-/// An event with the time it was noticed.
+/// An event with the time it was observed.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Stamped {
@@ -31,33 +30,33 @@ pub struct Stamped {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]
 pub enum Event {
-    /// A run begins or is taken up again.
+    /// A run starts or resumes.
     Started(Box<Started>),
-    /// A step begins, or grew because pods went away.
+    /// A step starts, or selects substitutes for deleted pods.
     StepStarted {
-        /// From 0.
+        /// Zero-based.
         step: usize,
         share: Share,
-        /// Pods that shall be at target at the end of this step.
+        /// Pods that must be at target at the end of this step.
         wanted: usize,
-        /// Pods of the workload that this run may resize at this moment.
+        /// Pods that are currently eligible for this run.
         eligible: usize,
         /// Names of the pods that are new in this step.
         pods: Vec<Box<str>>,
     },
     /// A pod of the run changed its state.
     Pod(PodEvent),
-    /// Every pod of the step was seen at its target and ready; the pause begins.
+    /// Every pod of the step is at target and ready; the pause starts.
     StepAtTarget {
         step: usize,
         pods: usize,
     },
-    /// The pause is over: these evaluators judge the live signals, once the settle gate is open.
+    /// The pause is over. These evaluators run once the settle gate opens.
     AnalysisStarted {
         step: usize,
         evaluators: Vec<String>,
     },
-    /// One look of one evaluator.
+    /// One measurement by one evaluator.
     Looked {
         step: usize,
         look: Box<Look>,
@@ -67,21 +66,21 @@ pub enum Event {
         share: Share,
         pods: usize,
     },
-    /// The run failed or was asked to undo; every pod with an intent goes back to its baseline.
+    /// The run failed or a rollback was requested; every selected pod returns to its baseline.
     RollbackStarted {
         cause: Cause,
         pods: usize,
     },
-    /// What the run waits for now. Sent when it changes; `None` when it waits for nothing.
+    /// The current wait, sent whenever it changes.
     Waiting {
         on: Option<WaitingOn>,
     },
-    /// Something that is no failure yet and that a person should know.
+    /// An informational message or a warning.
     Notice {
         level: Level,
         message: String,
     },
-    /// The run is over or stops here. The last event.
+    /// The final event: the run ended or this process stopped.
     Result(Box<RunResult>),
 }
 
@@ -98,29 +97,29 @@ pub struct Started {
     pub workload: WorkloadRef,
     pub run: u32,
     pub revision: Revision,
-    /// The kubeconfig context, where there is one.
+    /// The kubeconfig context, if any.
     pub context: Option<String>,
     pub operator: String,
-    /// Taken up from the record of an earlier process.
+    /// Resumed from the record of an earlier process.
     pub resumed: bool,
-    /// The pods go back to what they had: a rollback was asked for, or is taken up again.
+    /// This process performs a new or resumed rollback.
     pub undoes: bool,
     /// The run that this one supersedes.
     pub supersedes: Option<u32>,
     pub steps: Vec<Share>,
-    /// Each of them takes at least so long.
+    /// The minimum duration of a step.
     #[serde(with = "duration_text")]
     pub step_takes: Duration,
-    /// Where the first of them stand already: a run that is taken up again does not tell of them.
+    /// Progress of the steps that began before a resume. No step events are replayed for them.
     pub begun: Vec<BegunStep>,
     pub eligible: usize,
-    /// Pods that are not eligible, with the sentence of the refusal.
+    /// Ineligible pods, with the reason.
     pub refused: Vec<RefusedPod>,
     /// The recommendation.
     pub target: ContainerResources,
-    /// What the pods had before the run, each distinct block once, most frequent first.
+    /// The distinct baselines, most frequent first.
     pub before: Vec<ContainerResources>,
-    /// What the template gives to new pods.
+    /// The pod template's resources.
     pub template: ContainerResources,
 }
 
@@ -128,7 +127,7 @@ pub struct Started {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BegunStep {
-    /// Pods that were at target at its end; 0 where it has none yet.
+    /// Pods at target at the end of the step; 0 if it has not reached its target.
     pub pods: usize,
     pub passed: bool,
 }
@@ -147,46 +146,46 @@ pub struct RefusedPod {
 pub struct PodEvent {
     pub name: Box<str>,
     pub node: Option<Arc<str>>,
-    /// The step in which the pod was taken, from 0.
+    /// The zero-based step that selected the pod.
     pub step: usize,
     pub state: PodState,
-    /// Why, in the kubelet's or the API server's words; empty where there is nothing to say.
+    /// The kubelet's or API server's message, if any.
     pub message: String,
-    /// `true` while the pod is on its way back to its baseline.
+    /// The pod is being rolled back to its baseline.
     pub restoring: bool,
 }
 
-/// The state of a pod in a run as it is shown: the resize state, and what comes after it.
+/// The user-visible state of a pod in a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub enum PodState {
-    /// Chosen, its intent recorded, not patched yet.
+    /// Selected and recorded, not patched yet.
     Chosen,
-    /// Patched; the kubelet has not said anything yet.
+    /// Patched; the kubelet has not acknowledged it yet.
     Pending,
     InProgress,
     Deferred,
     Infeasible,
     Failed,
-    /// At the wanted values, not ready (or not for long enough).
+    /// Resized, but not yet ready for `--min-ready`.
     Applied,
-    /// At the wanted values and ready for long enough.
+    /// Resized and ready for `--min-ready`.
     Ready,
     Diverged,
     Gone,
-    /// Somebody else changed its resources; it is left alone.
+    /// Another client changed its resources, so the run leaves it alone.
     Foreign,
-    /// Left out because it stayed Deferred and the policy says skip.
+    /// Skipped because it stayed Deferred (`--on-deferred=skip`).
     Skipped,
     /// Restarted or crashed beyond what the resize explains.
     Unhealthy,
-    /// Seen back at its baseline.
+    /// Observed at its baseline again.
     Restored,
-    /// Could not be brought back.
+    /// The rollback failed for this pod.
     NotRestored,
 }
 
 impl PodState {
-    /// Nothing more is expected of a pod that goes back to its baseline.
+    /// Whether this is a terminal state of a rollback.
     pub const fn is_settled(self) -> bool {
         matches!(self, Self::Restored | Self::NotRestored | Self::Gone | Self::Foreign)
     }

@@ -1,4 +1,4 @@
-//! Laws of the machine, against a small pure world: pods, a kubelet that may dawdle, a process that may die.
+//! Property tests of the state machine against an in-memory cluster with slow kubelets and process crashes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +30,7 @@ struct World {
     pods: BTreeMap<PodUid, PodView>,
     workload: WorkloadSighting,
     now: Timestamp,
-    /// What was written, in order: all that survives a process.
+    /// The record's writes in order: the only state that survives a crash.
     appends: Vec<Append>,
     process: Option<Rollout>,
     answers: Vec<(PodUid, ResizeAnswer)>,
@@ -110,7 +110,7 @@ impl World {
         Record::fold(Folded::default(), self.appends.clone()).unwrap()
     }
 
-    /// One look of the process; a new process begins where the record stands.
+    /// One reconcile. After a crash, a new process starts from the record.
     fn look(&mut self, command: Option<Command>) {
         let rollout = match self.process.take() {
             Some(rollout) => rollout,
@@ -135,7 +135,7 @@ impl World {
                 }
             }
         }
-        // A resumed run cannot differ from one that never stopped.
+        // The in-memory run must equal the one replayed from the record.
         let mut live = outcome.rollout.run.clone();
         let mut folded = self.record().run.unwrap();
         live.last_entry_at = Timestamp::UNIX_EPOCH;
@@ -155,13 +155,13 @@ impl World {
         }
         let moving = self.pods.values().filter(|pod| pod.observed_generation != Some(pod.generation)).count();
         let most = run.started.policy.max_in_flight;
-        assert!(moving <= most, "{moving} pods are on their way, {most} are allowed");
+        assert!(moving <= most, "{moving} pods are in flight, {most} are allowed");
         for intent in run.intents.values() {
             assert_eq!(*intent.baseline, containers(BEFORE), "{}", intent.name);
         }
     }
 
-    /// The server takes the patch; the answer is on its way.
+    /// Applies the patch and queues the response.
     fn patch(&mut self, resize: &Resize) {
         let Some(pod) = self.pods.get_mut(&resize.uid) else {
             self.answers.push((resize.uid.clone(), ResizeAnswer::Gone));
@@ -176,7 +176,7 @@ impl World {
         self.answers.push((resize.uid.clone(), ResizeAnswer::Accepted));
     }
 
-    /// The kubelet of the `n`th pod does what it was asked.
+    /// The kubelet of the `n`th pod applies its spec.
     fn kubelet(&mut self, n: usize) {
         let count = self.pods.len().max(1);
         if let Some(pod) = self.pods.values_mut().nth(n % count) {
@@ -188,7 +188,7 @@ impl World {
         }
     }
 
-    /// The `n`th pod goes, and another one comes from the template.
+    /// Replaces the `n`th pod with a new one from the template.
     fn replace(&mut self, n: usize) {
         let uid = self.pods.keys().nth(n % self.pods.len().max(1)).cloned();
         if let Some(uid) = uid {
@@ -203,7 +203,7 @@ impl World {
         self.now = after(self.now, time);
     }
 
-    /// Everything works from now on, until the run ends.
+    /// Runs to the end without further faults.
     fn finish(&mut self) {
         for _ in 0..2_000 {
             if matches!(self.conclusion, Some(Conclusion::Ended(_))) {
@@ -281,7 +281,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn whatever_happens_the_run_ends_at_target(
+    fn any_action_sequence_ends_at_target_or_baseline(
         pods in 1usize..12,
         max_in_flight in 1usize..4,
         happenings in proptest::collection::vec(happening(), 0..60),
@@ -291,7 +291,7 @@ proptest! {
             world.happen(one);
         }
         world.finish();
-        // A step whose pods go again and again proves nothing: the run goes back, and nothing stays changed.
+        // A step that keeps losing pods validates nothing, so the run rolls back completely.
         let gave_up = matches!(
             &world.conclusion,
             Some(Conclusion::Ended(Ending::RolledBack { cause: Cause::NothingLeft { .. } }))
@@ -351,13 +351,13 @@ proptest! {
 }
 
 #[test]
-fn an_interrupt_waits_for_answers_and_starts_nothing() {
+fn an_interrupt_awaits_responses_and_sends_nothing_new() {
     let mut world = World::new(5, quick(4));
     world.look(None);
     assert_eq!(world.answers.len(), 1, "the first step patches one pod");
     let held = std::mem::take(&mut world.answers);
     world.look(Some(Command::Interrupt { signal: 2 }));
-    assert_eq!(world.conclusion, None, "a patch is not answered yet");
+    assert_eq!(world.conclusion, None, "a patch is still in flight");
     world.answers = held;
     world.look(None);
     assert_eq!(world.conclusion, Some(Conclusion::Stopped(Stop::Interrupted { signal: 2 })));
@@ -365,7 +365,7 @@ fn an_interrupt_waits_for_answers_and_starts_nothing() {
 }
 
 #[test]
-fn a_node_has_ten_on_their_way_however_many_may_be_in_all() {
+fn at_most_ten_resizes_per_node_are_in_flight() {
     let mut world = World::new(40, Policy { steps: "100%".parse().unwrap(), ..quick(1_000) });
     for (n, pod) in world.pods.values_mut().enumerate() {
         pod.node = Some(if n < 25 { "full".into() } else { format!("wide-{}", n % 3).into() });
@@ -380,11 +380,11 @@ fn a_node_has_ten_on_their_way_however_many_may_be_in_all() {
     world.kubelet(done);
     assert_eq!(moving(&world, "full"), 9);
     world.look(None);
-    assert_eq!(moving(&world, "full"), 10, "a place that is free is used");
+    assert_eq!(moving(&world, "full"), 10, "a freed slot is reused");
 }
 
 #[test]
-fn no_time_runs_out_while_the_server_does_not_answer() {
+fn no_timeout_expires_while_disconnected() {
     let mut world = World::new(5, Policy { resize_timeout: Duration::from_secs(10), ..quick(4) });
     world.look(None);
     world.pass(Duration::from_hours(1));

@@ -1,5 +1,5 @@
-//! From one value of a pod and what was seen to its next one: first what the view says, then how long that may last. It decides
-//! about this pod alone.
+//! Reconciliation of a single pod: derive its progress from the observed status, then apply timeouts. Independent of
+//! all other pods.
 
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ use crate::core::resize::{self, ResizeState};
 use crate::core::resources::{ContainerResources, Resources};
 use crate::core::time::{Limits, Steady};
 
-/// How long the kubelet may report a failed resize before the run believes it. The kubelet tries again on every sync
-/// (10 s), and a container that has just started has no memory usage to compare with until its first statistics.
+/// How long a resize error is tolerated. The kubelet retries on every sync (10 s), and a container that has just
+/// started has no memory usage statistics to check a limit against.
 const FAILED_GRACE: Duration = Duration::from_secs(10);
 
-/// So long a container that was restarted has to run, at least: one in a crash loop does for moments.
+/// Minimum ready time of a restarted container, because a crash-looping one is also ready for moments.
 const UPRIGHT: Duration = Duration::from_secs(10);
 
-/// What the pods of one look have in common.
+/// Inputs shared by all pods in one reconcile.
 #[derive(Clone, Copy)]
 pub(super) struct Scene<'a> {
     pub run: &'a Run,
@@ -36,7 +36,7 @@ pub(super) struct Scene<'a> {
     pub server_minor: u32,
 }
 
-/// The next value of a pod; `None`: it is gone, and the run had nothing to do with it.
+/// The pod's next state, or `None` if it is gone and the run never selected it.
 pub(super) fn look(scene: Scene<'_>, uid: &PodUid, view: Option<&PodView>, before: Option<&Pod>) -> Option<Pod> {
     let Some(intent) = scene.run.intents.get(uid).filter(|intent| intent.fate != Fate::Released || scene.takes_back())
     else {
@@ -52,7 +52,7 @@ pub(super) fn look(scene: Scene<'_>, uid: &PodUid, view: Option<&PodView>, befor
     if !found.is_like(&pod.stand) {
         pod.since = scene.now;
     }
-    // Waiting for room is not the resize's own time: that begins when the kubelet takes it up.
+    // Time spent Deferred does not count toward the resize timeout.
     let waited = matches!(pod.stand, Stand::Moving(ResizeState::Deferred(_)));
     let waits = matches!(found, Stand::Moving(ResizeState::Deferred(_)));
     if waited && !waits {
@@ -84,8 +84,8 @@ impl Scene<'_> {
         is_untouched(&pod.stand) || may_lag && recovery::applies(self.run, intent, view)
     }
 
-    /// Pods of a superseded run keep what they have until a step takes them: none has to shrink only to grow again. Those that
-    /// no step takes go back with the last one.
+    /// Whether pods of a superseded run must be restored now. They keep their values until a step selects them, to
+    /// avoid shrinking only to grow again. The rest are restored after the last step.
     fn takes_back(&self) -> bool {
         let steps = self.run.started.policy.steps.shares().len();
         self.run.is_rolling_back() || matches!(self.run.stage, Stage::Stepping { step } if step >= steps)
@@ -93,7 +93,7 @@ impl Scene<'_> {
 
     fn aim(&self, intent: &Intent, before: Option<&Pod>) -> Aim {
         match (&self.run.stage, before.map(|pod| &pod.aim)) {
-            // Whoever was given up stays so.
+            // A pod whose restore was abandoned is not retried.
             (_, Some(aim @ Aim::AsItIs(_)))
                 if self.run.is_rolling_back() || !matches!(intent.fate, Fate::Taken { .. }) =>
             {
@@ -106,13 +106,13 @@ impl Scene<'_> {
         }
     }
 
-    /// The pod with what is wanted of it now: what was remembered of another aim does not count any more.
+    /// The pod with its current goal. Progress toward a different goal is discarded.
     fn turned(&self, intent: &Intent, before: Option<&Pod>) -> Pod {
         let aim = self.aim(intent, before);
         match before {
             Some(pod) if pod.aim == aim => Pod { fate: Some(intent.fate), ..pod.clone() },
             Some(pod) => {
-                // What it has is what it keeps.
+                // An abort leaves a resized pod as it is, and a foreign pod stays foreign.
                 let keeps = matches!((&pod.stand, &aim), (Stand::There { .. }, Aim::Now) | (Stand::Foreign(_), _));
                 let stand = if let Stand::Sent { tries, .. } = pod.stand {
                     Stand::Sent { tries, turned: true }
@@ -157,12 +157,12 @@ impl Scene<'_> {
     fn untouched(&self, uid: &PodUid, view: &PodView, before: Option<&Pod>) -> Pod {
         let stand = match self.workload {
             WorkloadSighting::Gone(_) => Stand::Barred { soon: false },
-            // Its baseline is known, and whoever touched it before judged it then.
+            // The superseded run already checked its eligibility and recorded its baseline.
             WorkloadSighting::Present(_) if self.run.intents.contains_key(uid) => Stand::Free,
             WorkloadSighting::Present(workload) => {
                 let started = &self.run.started;
                 let context = eligibility::Context::of(workload, &started.policy, self.server_minor);
-                // A pod that came after the plan is judged like the others: a change that cannot be undone needs a decision.
+                // Pods created after the plan get the same checks: an irreversible change needs `--allow-one-way`.
                 let one_way = || {
                     let (before, target) = (view.desired_of(started.target.keys()), &started.target);
                     !started.policy.allow_one_way && !plan::one_way(view, &before, target, self.server_minor).is_empty()
@@ -175,13 +175,13 @@ impl Scene<'_> {
             }
         };
         let mut limits = Limits::at(self.now);
-        // Who was seen starting has to stay ready first.
+        // A pod that was observed starting must stay ready before it becomes eligible.
         let min_ready = self.run.started.policy.min_ready;
         let has_restarted = health::restarts(view).values().any(|count| *count > 0);
         let least = if has_restarted { min_ready.max(UPRIGHT) } else { min_ready };
         let intent = self.run.intents.get(uid);
         let seen = self.seen(intent, view);
-        // A pod of a superseded run may have been restarted by that.
+        // Pods of a superseded run are exempt: that run's resize may have restarted them.
         let is_new = intent.is_none() && seen.asks != Asks::Target;
         let starting = before.filter(|pod| pod.stand == Stand::Barred { soon: true } && is_new);
         let ready = starting.filter(|_| stand == Stand::Free).map(|pod| pod.began.unwrap_or(self.now));
@@ -198,7 +198,7 @@ impl Scene<'_> {
         self.with_absence(Pod { since, began, restarts, seen, ..pod }, limits)
     }
 
-    /// What the view says, time aside.
+    /// The progress implied by the pod's spec and status, ignoring timeouts.
     fn find(&self, intent: &Intent, view: Option<&PodView>, pod: &Pod) -> Stand {
         let gone = view.map_or(Some("the pod is gone"), resize::gone);
         let Some(view) = view.filter(|_| gone.is_none()) else {
@@ -208,7 +208,7 @@ impl Scene<'_> {
             return if let Stand::Foreign(_) = &pod.stand { pod.stand.clone() } else { Stand::Foreign(FOREIGN.into()) };
         }
         if let Stand::Sent { .. } | Stand::Bad(..) | Stand::Misfit { .. } | Stand::Kept(_) = &pod.stand {
-            // The answer comes first; what was decided stays so until the run wants something else.
+            // Wait for the pending response. A final state holds until the goal changes.
             return pod.stand.clone();
         }
         if !pod.altered
@@ -229,14 +229,14 @@ impl Scene<'_> {
         let state = resize::classify(view, &want);
         if let ResizeState::Foreign(_) = state {
             let had_it = matches!(pod.stand, Stand::Moving(_) | Stand::There { .. }) || intent.settled.is_some();
-            // On the way back a value of ours is put back however often it appears: an answer may have been lost.
+            // During a rollback, revert our own values every time they appear: a lost patch may have been applied late.
             if !had_it || pod.aim != Aim::Target {
                 return due(&pod.stand);
             }
             let writer = reverts::writer(view.resized_by.as_deref());
             return Stand::Foreign(format!("{writer} reverted the resize").into());
         }
-        // A change of anything else in the spec makes the kubelet look again; the values are there all the same.
+        // An unrelated spec change makes `observedGeneration` lag again, although the values are still applied.
         let looks_again = state == ResizeState::Pending && matches!(pod.stand, Stand::There { .. });
         // A container that was crash-looping at its baseline cannot be expected to run there.
         let is_restored =
@@ -248,13 +248,13 @@ impl Scene<'_> {
         }
     }
 
-    /// It has its values: what was known of its readiness goes on.
+    /// The state of a pod that has its values, carrying over its readiness timers.
     fn there(&self, intent: &Intent, view: &PodView, before: &Stand) -> Stand {
         let now = self.now;
         let (ready, unproven) = if let Stand::There { ready, unproven } = before {
             (*ready, *unproven)
         } else if is_proven(intent, view) {
-            // Who takes the run up has not seen the pod before: the record says that it was ready for long enough.
+            // After a resume, rely on the record that the pod was ready for long enough.
             (Some(now), None)
         } else {
             (None, Some(now))
@@ -272,8 +272,8 @@ impl Scene<'_> {
         pod
     }
 
-    /// Whether a restart of this run, or of one that it superseded, keeps the pod away or is about to. One of which nothing is
-    /// wanted and that is not ready for so long has other reasons.
+    /// Whether a restart caused by this run or a superseded one makes the pod unavailable, or is about to. An idle pod
+    /// that stays unready beyond the timeout is assumed to have another cause.
     fn is_away(&self, pod: &Pod, limits: &mut Limits) -> bool {
         let policy = &self.run.started.policy;
         match pod.stand {
@@ -288,7 +288,7 @@ impl Scene<'_> {
         }
     }
 
-    /// Compares how long it has stood so with what is allowed.
+    /// Applies health checks and timeouts to the pod's progress.
     fn judge(&self, intent: &Intent, view: Option<&PodView>, mut pod: Pod) -> Pod {
         let mut limits = Limits::at(self.now);
         pod.lands = pod.lands.filter(|at| !limits.reached(*at));
@@ -343,7 +343,7 @@ impl Scene<'_> {
         if let Stand::Moving(state) = &pod.stand {
             return self.judge_move(name, state, (pod.since, began), limits);
         }
-        // A refusal of the API server says the same as the kubelet would.
+        // A `NodeCapacity` rejection is equivalent to the kubelet's Infeasible.
         if let Stand::Bad(PodState::Infeasible, cause) = &pod.stand {
             return self.misfit(PodState::Infeasible, (**cause).clone());
         }
@@ -361,7 +361,7 @@ impl Scene<'_> {
         Verdict::Fine
     }
 
-    /// On its way, in this state `since`; the kubelet has had it in hand since it `began`.
+    /// Timeouts of a resize in flight. The pod entered `state` at `since`, and the attempt started at `began`.
     fn judge_move(
         &self,
         pod: Box<str>,
@@ -402,7 +402,7 @@ impl Scene<'_> {
         }
     }
 
-    /// The pod cannot have the values where it is.
+    /// Applies `--on-deferred` or `--on-infeasible` to a pod that does not fit on its node.
     fn misfit(&self, state: PodState, cause: Cause) -> Verdict {
         let policy = &self.run.started.policy;
         let is_deferred = state == PodState::Deferred;
@@ -445,7 +445,7 @@ impl Scene<'_> {
     }
 }
 
-/// A pod that is starting, or not ready for now.
+/// Whether the pod is only temporarily ineligible, for example while starting.
 const fn may_pass(refusal: &Refusal) -> bool {
     matches!(
         refusal,
@@ -468,17 +468,17 @@ impl Verdict {
 const FOREIGN: &str = "somebody else changed its resources";
 const STILL_ASKS: &str = "what it asks for could not be taken back";
 
-/// The kubelet has not begun with the patch: what becomes of the pod meanwhile says nothing about it.
+/// Whether the kubelet has not started the resize, so that restarts cannot be attributed to it.
 const fn is_untouched(stand: &Stand) -> bool {
     matches!(stand, Stand::Due { .. } | Stand::Moving(ResizeState::Pending | ResizeState::Deferred(_)))
 }
 
-/// To be patched, with the tries so far.
+/// The state "needs a patch", keeping the retry count.
 fn due(stand: &Stand) -> Stand {
     if let Stand::Due { .. } = stand { stand.clone() } else { Stand::Due { tries: 0, again: None } }
 }
 
-/// The record knows the pod to be at its target and ready for long enough, and nobody has changed it since.
+/// Whether the record shows the pod at target and ready, with no spec or readiness change since.
 fn is_proven(intent: &Intent, view: &PodView) -> bool {
     intent.settled.is_some_and(|(at, generation)| {
         generation == view.generation && view.ready_since.is_some_and(|ready| ready <= at)

@@ -1,8 +1,7 @@
-//! A run: from the first recorded intent to the last pod seen at its target, or back at its baseline.
+//! The rollout state machine, from the first selected pod until every pod is at its target or back at its baseline.
 //!
-//! `step` takes the rollout by value and returns the next one with the effects, the events and what it waits for; what was seen
-//! and what time it is come in the observation. Where one pod stands is decided in `look`; `stages` reads that, and is the one
-//! place where a stage changes.
+//! `step` takes the rollout and an observation, and returns the next rollout with its effects, events and current wait.
+//! `look.rs` reconciles a single pod; `stages.rs` makes the stage transitions.
 
 mod adopt;
 mod analyze;

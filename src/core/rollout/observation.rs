@@ -1,4 +1,4 @@
-//! What the machine is told: the time, what was seen, what was answered, what was asked.
+//! Inputs of the state machine: the time, cluster state, API responses and commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,38 +15,38 @@ use crate::core::startup::trial;
 use crate::core::time::Steady;
 use crate::core::workload::WorkloadView;
 
-/// Everything one step of the machine may know.
+/// All inputs of one reconcile.
 #[derive(Debug)]
 pub struct Observation<'a> {
-    /// For the record and for people.
+    /// Wall-clock time, for the record and for display.
     pub now: Timestamp,
-    /// For every limit: the time during which the cluster could be seen.
+    /// The clock for all timeouts. It stops while the cluster is unreachable.
     pub steady: Steady,
-    /// The pods that the workload owns, each as it was last seen.
+    /// The cached pods of the workload.
     pub pods: &'a BTreeMap<PodUid, PodView>,
-    /// The pods that came, went or look otherwise than in the last step; `None`: any of them, or the workload does.
+    /// Pods added, changed or deleted since the last reconcile. `None` means that all must be reconciled.
     pub changed: Option<&'a BTreeSet<PodUid>>,
     pub workload: &'a WorkloadSighting,
-    /// Answers to resizes since the last step. The engine has put the answered pod into `pods`.
+    /// Responses to resize patches since the last reconcile. `pods` already includes the returned objects.
     pub answers: Vec<(PodUid, ResizeAnswer)>,
-    /// Answers to a round of questions, in the order in which they were asked.
+    /// Results of a batch of Prometheus queries, in request order.
     pub measured: Option<Vec<Measured>>,
-    /// The answer to the order to keep the values.
+    /// The result of a persistence or adoption request.
     pub kept: Option<Kept>,
     /// The response to the startup check's request.
     pub startup: Option<trial::Response>,
-    /// The API server does not answer: since when, and its last words. While it lasts no time runs out.
+    /// Set while the API server is unreachable: since when, and the error. No timeout expires meanwhile.
     pub blind: Option<(Timestamp, String)>,
     pub budget: Budget,
-    /// Pods of others that had to leave for those of this run, as `namespace/name`.
+    /// Pods preempted for this run's resizes, as `namespace/name`.
     pub displaced: Vec<String>,
-    /// Pods that other runs of this process have on their way, by node.
+    /// Resizes in flight for other runs of this process, by node.
     pub others: BTreeMap<Arc<str>, usize>,
     pub command: Option<Command>,
 }
 
 impl<'a> Observation<'a> {
-    /// The pods and the workload, and nothing else that is new.
+    /// An observation with only the pods and the workload.
     pub fn new(now: Timestamp, pods: &'a BTreeMap<PodUid, PodView>, workload: &'a WorkloadSighting) -> Self {
         Self {
             now,
@@ -66,7 +66,7 @@ impl<'a> Observation<'a> {
         }
     }
 
-    /// This moment on the wall clock.
+    /// Converts a connected-time instant to wall-clock time.
     pub fn wall(&self, mark: Steady) -> Timestamp {
         mark.on(self.steady, self.now)
     }
@@ -75,39 +75,39 @@ impl<'a> Observation<'a> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WorkloadSighting {
     Present(Box<WorkloadView>),
-    /// Not there, being deleted, or another object under the same name; in words.
+    /// Deleted, terminating or recreated, with a description.
     Gone(String),
 }
 
 impl WorkloadSighting {
-    /// Who brings its manifest.
+    /// The tool that manages the workload's manifest.
     pub fn delivery(&self) -> Option<Delivery> {
         if let Self::Present(view) = self { view.delivery } else { None }
     }
 
-    /// What the template names of the pods' own values.
+    /// The pod-level resources of the pod template.
     pub fn own(&self) -> Resources {
         if let Self::Present(view) = self { view.own } else { Resources::default() }
     }
 }
 
-/// What the `PodDisruptionBudget`s of these pods allow. Only restarts ask for it.
+/// The disruptions that the pods' `PodDisruptionBudget`s allow. Read only for resizes that restart a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Budget {
-    /// Not looked at yet, or not since a pod was sent away.
+    /// Not read yet, or stale.
     Unknown,
-    /// There is none.
+    /// No PDB selects the pods.
     Unlimited,
-    /// They may not be read, in the server's words: nobody knows whether a pod may be away.
+    /// Reading PDBs is forbidden, with the server's message.
     Unreadable { message: String },
-    /// This one covers pods whose owner has no number of replicas, and so never allows one to go; in its own words.
+    /// The PDB can never allow a disruption, because the pods' owner has no replica count. Has the PDB's message.
     Hopeless { name: String, message: String },
-    /// The tightest one allows this many pods to be away beyond those that are.
+    /// The strictest PDB allows this many more disruptions.
     Limited { name: String, allowed: usize },
 }
 
 impl Budget {
-    /// Why it will never allow a pod to restart; `None` where it may.
+    /// Why a restart will never be allowed, if that is the case.
     pub fn hopeless(&self) -> Option<String> {
         match self {
             Self::Unreadable { message } => Some(format!("its PodDisruptionBudgets cannot be read: {message}")),
@@ -119,16 +119,16 @@ impl Budget {
     }
 }
 
-/// What somebody outside asks of a running process.
+/// An external command to a running process.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
-    /// A signal: start nothing new, let answers come in, stop.
+    /// A signal: send nothing new, wait for pending responses, then stop.
     Interrupt { signal: i32 },
     /// `--timeout` has passed.
     TimedOut,
-    /// A right that the run cannot do without is gone, in the server's words.
+    /// A required permission was revoked, with the server's message.
     Refused { message: String },
-    /// Another operator's wish is in the record.
+    /// Another process recorded a request to supersede this run.
     Supersede { by: String },
     /// `kubectl kapr rollback`.
     RollBack { by: String },
@@ -136,42 +136,42 @@ pub enum Command {
     Abort { by: String },
 }
 
-/// A question to the metrics server and what came back.
+/// A Prometheus query and its result.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Measured {
     pub question: Question,
     pub answer: Result<Answer, NotMeasured>,
 }
 
-/// Nothing came back, or nothing that could be read.
+/// A query that failed or returned an unreadable response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NotMeasured {
     pub message: String,
-    /// Asking again will not help.
+    /// The error is not retryable.
     pub lasting: bool,
 }
 
-/// The API server's answer to one resize. A refusal is an answer; only `Lost` means that nobody knows.
+/// The API server's response to a resize patch. Only `Lost` has an unknown outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ResizeAnswer {
-    /// 200. Proves that the spec was written, nothing more.
+    /// 200. Proves only that the spec was updated.
     Accepted,
-    /// 200, and the pod asks for other values than were asked for, in words.
+    /// 200, but admission mutated the values, as described.
     Altered { message: String },
-    /// 403 with cause `NodeCapacity` (Kubernetes >= 1.36): the same as the kubelet's Infeasible.
+    /// 403 with cause `NodeCapacity` (Kubernetes >= 1.36): equivalent to the kubelet's Infeasible.
     NodeCapacity { message: String },
-    /// A `ResourceQuota` or a `LimitRange` refused it.
+    /// Rejected by a `ResourceQuota` or `LimitRange`.
     NamespaceLimit { message: String },
-    /// 403 of an admission plugin, or 422: the object or the policy of the cluster does not allow it.
+    /// 403 from an admission plugin, or 422 from validation.
     Refused { message: String },
-    /// 403 because the operator may not patch `pods/resize`.
+    /// 403: no permission to patch `pods/resize`.
     Forbidden { message: String },
-    /// 404, or 422 because the UID is another one.
+    /// 404, or 422 for a UID mismatch.
     Gone,
-    /// 429: not done, and the server wants no patch of ours for so long.
+    /// 429: not applied. Send no patch for `wait`.
     TooMany { message: String, wait: Duration },
-    /// A conflict, a silent webhook, a server that cannot be reached: not done, try again.
+    /// A conflict, a webhook timeout or a connection failure: not applied, retryable.
     Busy { message: String },
-    /// The connection broke or timed out: it may have been done. The pod was read again before this was said.
+    /// The connection broke or timed out, so the patch may have been applied. The pod has been read again since.
     Lost { message: String },
 }

@@ -1,4 +1,4 @@
-//! How a run ends, or where it stops: the result that every reader gets last.
+//! The outcome of a run, and the result that reporters receive as the final event.
 
 use std::sync::Arc;
 
@@ -11,28 +11,28 @@ use crate::core::resources::ContainerResources;
 use crate::core::revision::Revision;
 use crate::core::workload::WorkloadRef;
 
-/// How a finished run ended. Recorded.
+/// How a finished run ended. Stored in the record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all_fields = "camelCase")]
 pub enum Ending {
-    /// Every step passed; nothing keeps the values but the pods themselves.
+    /// Every step passed; the values exist only on the running pods.
     ValidatedWithoutPersistence,
-    /// Every step passed; the next change of the template that happens anyway carries the values in.
+    /// Every step passed; an admission policy adds the values to the next pod template change.
     ValidatedAwaitingPersistence,
-    /// The template carries the values.
+    /// The pod template has the values.
     Persisted,
-    /// Every pod with an intent was seen back at its baseline (or is gone, or is somebody else's now).
+    /// Every selected pod was observed at its baseline, is gone, or was changed by another client.
     RolledBack { cause: Cause },
-    /// At least one pod could not be brought back.
+    /// At least one pod could not be restored.
     RollbackIncomplete { cause: Cause },
-    /// `abort`: stopped for good, pods left as they are.
+    /// `abort`: the run ended and the pods were left as they are.
     Aborted { by: String },
     /// A run of another revision took over.
     Superseded { by_run: u32 },
 }
 
 impl Ending {
-    /// Why the run was undone, if it was.
+    /// Why the run was rolled back, if it was.
     pub const fn cause(&self) -> Option<&Cause> {
         match self {
             Self::RolledBack { cause } | Self::RollbackIncomplete { cause } => Some(cause),
@@ -50,7 +50,7 @@ impl Ending {
     }
 }
 
-/// Why a process stops although the run is not finished. It can be resumed.
+/// Why a process stopped before its run finished. The run can be resumed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all_fields = "camelCase")]
 pub enum Stop {
@@ -58,21 +58,21 @@ pub enum Stop {
     Interrupted { signal: i32 },
     /// `--timeout`.
     TimedOut,
-    /// Another operator asked to take over.
+    /// Another process requested to supersede the run.
     SupersedeWished { by: String },
-    /// Another process took the workload. `became`: what it did with the run, as a sentence, where the record tells.
+    /// Another process acquired the lease. `became` describes what it did with the run, if the record shows that.
     LostLock {
         holder: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         became: Option<String>,
     },
-    /// The analysis could not tell: the pods of the steps so far stay at target until a person decides.
+    /// The analysis was inconclusive. Resized pods stay at target until the user decides.
     Inconclusive { evaluator: String, message: String },
-    /// A right was lost, or the cluster refuses to be written to.
+    /// A permission was revoked, or the cluster rejects writes.
     Refused { message: String },
 }
 
-/// Where a run stands when its process ends.
+/// The state of a run when its process exits.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Conclusion {
@@ -81,7 +81,7 @@ pub enum Conclusion {
 }
 
 impl Conclusion {
-    /// The same of a run that has ended.
+    /// Why the run was rolled back, if it was.
     pub const fn cause(&self) -> Option<&Cause> {
         if let Self::Ended(ending) = self { ending.cause() } else { None }
     }
@@ -105,35 +105,35 @@ pub struct RunResult {
     /// A limit went down, and no container has started with it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub startup_untested: bool,
-    /// Values that pods born from the template will have instead, per container; empty where the template agrees.
+    /// The template values that differ from the target, per container. New pods get these.
     pub born_with: ContainerResources,
-    /// Where pods went back to, unless the template has the same; the most frequent first.
+    /// The restored values that differ from the template, most frequent first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub old_values: Vec<OldValues>,
-    /// The template had the values, and this process has put its old ones back.
+    /// This process reverted an adopted pod template.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub template_restored: bool,
     /// The startup check did not pass and the template still has the values: the manifest must go back to these.
     #[serde(skip_serializing_if = "ContainerResources::is_empty")]
     pub revert_manifest_to: ContainerResources,
-    /// What an admission policy of an earlier run brings in again, now that this one is undone.
+    /// Values that an earlier run's admission policy persists again after this rollback.
     #[serde(skip_serializing_if = "ContainerResources::is_empty")]
     pub kept_again: ContainerResources,
-    /// Pods of others that the scheduler has ended to make room for those of the run, as `namespace/name`.
+    /// Pods that the scheduler preempted for this run, as `namespace/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<String>,
-    /// Where to go from here: commands, in order of likelihood.
+    /// Suggested next commands, most likely first.
     pub next: Vec<String>,
 }
 
-/// What pods are back at, of the values that the recommendation names.
+/// Restored values, limited to the keys in the recommendation.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OldValues {
     pub values: ContainerResources,
-    /// Pods that are back at them.
+    /// The number of pods restored to them.
     pub pods: usize,
-    /// The earlier run that gave them these, if one did.
+    /// The earlier run that set them, if any.
     pub left_by: Option<u32>,
 }
 
@@ -145,7 +145,7 @@ pub struct PodResult {
     pub state: PodState,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// What its containers had before the run; nothing where the run has not touched it.
+    /// The pod's baseline; empty if the run did not touch it.
     #[serde(skip_serializing_if = "is_empty")]
     pub before: Arc<ContainerResources>,
 }
@@ -155,7 +155,7 @@ fn is_empty(block: &Arc<ContainerResources>) -> bool {
 }
 
 impl PodResult {
-    /// What a rollback that is complete says of "every pod" is said of this one.
+    /// Whether a completed rollback counts this pod as restored.
     pub const fn is_back(&self) -> bool {
         !matches!(self.state, PodState::Gone | PodState::Foreign | PodState::Skipped)
     }

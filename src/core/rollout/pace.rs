@@ -1,19 +1,19 @@
-//! How many patches may be without an answer. An API server that says "too many requests" gets none for as long as it asks, then
-//! half as many at once as it has taken, and more again with time.
+//! Adaptive limit on concurrent patch requests. After a 429, send nothing until `Retry-After`, resume at half the
+//! accepted concurrency, and then grow again.
 
 use std::time::Duration;
 
 use crate::core::time::{Limits, Steady};
 
-/// More would only wait for their turn.
+/// Further requests would only queue.
 const MOST: usize = 100;
-/// After so long without a refusal, twice as many are tried.
+/// The limit doubles after this long without a 429.
 const DOUBLES_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Pace {
     Full,
-    /// No patch before `from`. Of those that went out together it has taken so many, some of them one after the other.
+    /// No patch before `from`. The server accepted this many of the throttled burst, not necessarily concurrently.
     Slowed {
         from: Steady,
         taken: usize,
@@ -21,10 +21,10 @@ pub(super) enum Pace {
 }
 
 impl Pace {
-    /// The server has turned one of `sent` patches away, and wants none before `from`.
+    /// One of `sent` concurrent patches got a 429, with a `Retry-After` that ends at `from`.
     pub(super) fn slowed(self, sent: usize, now: Steady, from: Steady) -> Self {
         let (from, sent) = match self {
-            // One more of those that went out together.
+            // Another 429 from the same burst.
             Self::Slowed { from: asked, taken } if now < asked => (from.max(asked), taken),
             Self::Slowed { .. } | Self::Full => (from, sent),
         };
@@ -49,14 +49,14 @@ mod tests {
 
     use super::*;
 
-    /// Of a hundred patches so many are refused, for two seconds.
+    /// `refused` of 100 patches get a 429 with `Retry-After: 2`.
     #[rstest]
-    #[case::none_is_refused(0, 0, 100)]
-    #[case::while_the_server_wants_none(93, 1, 0)]
-    #[case::half_of_what_it_took(86, 2, 7)]
-    #[case::twice_as_many(86, 12, 14)]
-    #[case::one_is_always_tried(100, 2, 1)]
-    #[case::forgotten(100, 86_400, 100)]
+    #[case::not_throttled(0, 0, 100)]
+    #[case::during_retry_after(93, 1, 0)]
+    #[case::half_of_the_accepted(86, 2, 7)]
+    #[case::doubled(86, 12, 14)]
+    #[case::at_least_one(100, 2, 1)]
+    #[case::recovered(100, 86_400, 100)]
     fn after_a_burst(#[case] refused: usize, #[case] second: u64, #[case] want: usize) {
         let at = |second| Steady::after_start(Duration::from_secs(second));
         let pace = (0..refused).fold(Pace::Full, |pace, _| pace.slowed(100, at(0), at(2)));

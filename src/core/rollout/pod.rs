@@ -1,5 +1,5 @@
-//! One pod of a run is one value: what it shall have, where it stands, since when, and until when at most. `look` makes the next
-//! one from what was seen; what follows for the run is read from the stands of all pods.
+//! The state of one pod in a run: its goal, progress and timers. `look.rs` computes the next state, and run-level
+//! decisions are derived from the states of all pods.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,124 +12,124 @@ use crate::core::journal::Fate;
 use crate::core::resize::ResizeState;
 use crate::core::time::Steady;
 
-/// The longest wait between two tries of a patch that was not answered or was answered "busy".
+/// Maximum backoff between retries of a patch.
 const LONGEST_RETRY: Duration = Duration::from_secs(15);
 
-/// How long an API server may still carry out a request whose answer was lost: its own `--request-timeout` is 1 minute.
+/// How long the API server may still apply a request whose response was lost (its default `--request-timeout`).
 pub(super) const SERVER_FORGETS: Duration = Duration::from_mins(1);
 
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Pod {
-    /// What the record says of it; `None`: this run has not touched it.
+    /// The recorded disposition; `None` if this run has not selected the pod.
     pub fate: Option<Fate>,
     pub aim: Aim,
     pub stand: Stand,
-    /// Since when it stands so.
+    /// When the pod entered its current state.
     pub since: Steady,
-    /// When time alone changes that.
+    /// The next deadline, at which the pod must be reconciled again.
     pub until: Option<Steady>,
-    /// When the present attempt began, without the time in which it waited for room.
+    /// When the current attempt started, excluding time spent Deferred.
     pub began: Option<Steady>,
-    /// A patch whose answer was lost may still be carried out until then.
+    /// Until then, a patch whose response was lost may still be applied.
     pub lands: Option<Steady>,
-    /// Since when it has been asked to leave.
+    /// When its eviction was requested.
     pub asked: Option<Steady>,
-    /// The change of this run restarts one of its containers.
+    /// This run's resize restarts one of its containers.
     pub restarts: bool,
-    /// It is not ready, or about to be so, because of that.
+    /// That restart makes it unavailable, or is about to.
     pub away: bool,
-    /// The cluster's admission made other values of the run's patch: what it asks for is nobody else's will.
+    /// Admission mutated this run's patch, so the unexpected spec is not another client's change.
     pub altered: bool,
     pub seen: Seen,
     pub losses: ReadinessLosses,
     /// When this process saw the kubelet accept the resize.
     pub accepted: Option<Steady>,
-    /// Of a pod that the run has touched.
+    /// Set only for selected pods.
     pub node: Option<Arc<str>>,
 }
 
-/// What the last view said that counts for all pods together.
+/// Facts from the last observation that are aggregated across pods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is seen by itself")]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(super) struct Seen {
     pub ready: bool,
-    /// The kubelet has not answered the last change of its spec, is carrying it out, or has no room for it.
+    /// The last spec change is unacknowledged, in progress or pending.
     pub busy: bool,
-    /// Of an older template: it will be replaced, whatever this run does.
+    /// Created from an older template, so it will be replaced anyway.
     pub older: bool,
-    /// It restarted after its intent was recorded and before the kubelet began with the patch.
+    /// It restarted after it was selected, but before the kubelet started the resize.
     pub restarted: bool,
     pub asks: Asks,
 }
 
-/// Whose values the spec of a pod has.
+/// The values that the pod's spec matches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Asks {
     Target,
-    /// What the run found.
     Baseline,
     #[default]
     Other,
 }
 
-/// What the run wants of a pod.
+/// The run's goal for a pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Aim {
-    /// To be left as it is, for now.
+    /// Leave it unchanged for now.
     Nothing,
     Target,
     Baseline,
-    /// To keep what it has, because the run was aborted. What it asks for and was not given is taken back.
+    /// The run was aborted: keep the applied values and cancel any pending resize.
     Now,
-    /// The same, because it could not come back; with the reason.
+    /// The same, because the restore failed for this reason.
     AsItIs(Box<str>),
 }
 
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Stand {
-    /// Could be taken.
+    /// Eligible and not selected.
     Free,
-    /// May not be taken; `soon`: it may become free by itself, such as a pod that is starting.
+    /// Ineligible, possibly only temporarily, such as a pod that is starting.
     Barred {
         soon: bool,
     },
-    /// To be patched, after `tries` that did not get through and not before `again`.
+    /// Needs a patch. Has the number of failed attempts and the end of the backoff.
     Due {
         tries: u32,
         again: Option<Steady>,
     },
-    /// A patch is on its way. `turned`: the run wants something else since.
+    /// A patch request is in flight. The goal may have changed since it was sent.
     Sent {
         tries: u32,
         turned: bool,
     },
-    /// Asks for the values; status does not show them.
+    /// The spec has the values, but the status does not yet.
     Moving(ResizeState),
-    /// Has the values. `ready`: since when it has been ready; `unproven`: since when it has not been so for long enough.
+    /// Has the values. Tracks since when it is ready and, until it has been for `--min-ready`, since when that is
+    /// awaited.
     There {
         ready: Option<Steady>,
         unproven: Option<Steady>,
     },
-    /// Back at its baseline.
+    /// Restored to its baseline.
     Back,
-    /// Nothing more is tried: it keeps other values than it should have.
+    /// Left with other values than intended, for this reason. Not retried.
     Kept(Box<str>),
-    /// The run fails because of it.
+    /// The pod fails the run.
     Bad(PodState, Box<Cause>),
-    /// It cannot have the values where it is, and the policy has an answer to that.
+    /// Does not fit on its node, and the policy is to skip or evict it.
     Misfit {
         state: PodState,
         cause: Box<Cause>,
-        /// Otherwise it is left out.
+        /// Evict it instead of skipping it.
         leaves: bool,
     },
     Gone(&'static str),
-    /// Somebody else has changed its resources.
+    /// Another client changed its resources.
     Foreign(Box<str>),
 }
 
 impl Stand {
-    /// The same state; words and counts may differ.
+    /// Whether both are the same state, ignoring messages and counters.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Moving(one), Self::Moving(two)) => std::mem::discriminant(one) == std::mem::discriminant(two),
@@ -168,27 +168,27 @@ impl Pod {
         matches!((self.fate, self.seen.asks), (Some(Fate::Foreign), Asks::Baseline)) && !self.is_gone()
     }
 
-    /// Taken, and nothing was sent to it yet.
+    /// Selected, but never patched.
     pub(super) const fn is_idle(&self) -> bool {
         matches!((&self.stand, &self.aim), (Stand::Due { tries: 0, .. }, Aim::Target))
     }
 
-    /// Patched and not where it shall be, or on its way for another reason: takes room of `--max-in-flight`. On the way back
-    /// a pod that waits for room holds nobody up: it may be one of the others that makes the room.
+    /// Whether the pod counts toward `--max-in-flight`. A Deferred pod in a rollback does not, because restoring
+    /// another pod may free the capacity that it needs.
     pub(super) const fn is_flying(&self) -> bool {
         let waits_back = matches!((&self.stand, &self.aim), (Stand::Moving(ResizeState::Deferred(_)), Aim::Baseline));
         let is_turned = matches!(self.stand, Stand::Due { .. }) && self.seen.busy;
         matches!(self.stand, Stand::Sent { .. } | Stand::Moving(_)) && !waits_back || is_turned
     }
 
-    /// Nothing more is expected of it on the way back.
+    /// Whether its rollback or abort is complete.
     pub(super) const fn is_settled(&self) -> bool {
         let is_over = matches!(self.stand, Stand::Back | Stand::Kept(_) | Stand::Gone(_) | Stand::Foreign(_));
         let keeps = matches!((&self.stand, &self.aim), (Stand::There { .. }, Aim::Now));
         (is_over || keeps) && self.lands.is_none()
     }
 
-    /// The run was aborted, and nothing is on its way to the pod.
+    /// Marks a pod without a pending resize as final after an abort.
     pub(super) fn stay(&mut self) {
         self.aim = Aim::Now;
         if let Stand::Due { .. } | Stand::Free | Stand::Barred { .. } = self.stand {
@@ -196,12 +196,12 @@ impl Pod {
         }
     }
 
-    /// Stays without the values.
+    /// Whether an abort left it without the target values.
     fn keeps_others(&self) -> bool {
         matches!((&self.stand, &self.aim), (Stand::There { .. }, Aim::Now)) && self.seen.asks != Asks::Target
     }
 
-    /// On its way back, or to what it has by now.
+    /// Whether it is being restored, or its pending resize is being cancelled.
     pub(super) const fn is_restoring(&self) -> bool {
         match self.aim {
             Aim::Nothing | Aim::Target => false,
@@ -210,7 +210,7 @@ impl Pod {
         }
     }
 
-    /// The state as it is told; `None` for a pod that the run has not touched.
+    /// The user-visible state; `None` if the run has not selected the pod.
     pub(super) fn state(&self) -> Option<PodState> {
         Some(match &self.stand {
             _ if self.keeps_others() => PodState::Skipped,
@@ -228,7 +228,7 @@ impl Pod {
         })
     }
 
-    /// The same with its words.
+    /// The user-visible state and its message.
     pub(super) fn shown(&self) -> Option<(PodState, String)> {
         let words = match (&self.stand, &self.aim) {
             _ if self.keeps_others() => "it keeps what it has, and asks for nothing more".to_owned(),
@@ -242,7 +242,7 @@ impl Pod {
         Some((self.state()?, words))
     }
 
-    /// Takes in the answer to its patch. The next look says what came of it.
+    /// Handles the response to its patch. The next reconcile evaluates the result.
     pub(super) fn answered(&mut self, name: &str, answer: &ResizeAnswer, now: Steady) {
         let Stand::Sent { tries, turned } = self.stand else { return };
         if matches!(answer, ResizeAnswer::Lost { .. }) {
@@ -254,7 +254,7 @@ impl Pod {
             Stand::Bad(state, Box::new(cause(name.into(), message.to_owned())))
         };
         self.stand = match answer {
-            // It says nothing about what is wanted now.
+            // The response is about a previous goal.
             _ if turned => Stand::Due { tries: 0, again: None },
             ResizeAnswer::Accepted => Stand::Moving(ResizeState::Pending),
             ResizeAnswer::NodeCapacity { message } => {
@@ -266,9 +266,9 @@ impl Pod {
             ResizeAnswer::Refused { message } | ResizeAnswer::Altered { message } => {
                 refused(message, |pod, message| Cause::Refused { pod, message }, PodState::Failed)
             }
-            // Gone shows in the pods themselves; a lost right ends the process.
+            // The pod watch reports a deletion, and a lost permission stops the process.
             ResizeAnswer::Gone | ResizeAnswer::Forbidden { .. } => again(Duration::from_secs(1)),
-            // The pace of the run says when. That wait is the server's, and no fault of the pod.
+            // The throttle schedules the retry. Throttled time does not count toward the pod's timeout.
             ResizeAnswer::TooMany { .. } => {
                 self.began = None;
                 again(Duration::ZERO)
@@ -293,7 +293,7 @@ pub(super) const fn shown(state: &ResizeState) -> PodState {
     }
 }
 
-/// The kubelet's.
+/// The kubelet's message.
 pub(super) fn words(state: &ResizeState) -> &str {
     if let ResizeState::Deferred(words) | ResizeState::Infeasible(words) | ResizeState::Failed(words) = state {
         words

@@ -1,5 +1,5 @@
-//! Pods that cannot have the values where they run: they leave, as many at a time as may be away, and the step waits for
-//! their successors. Who leaves is decided elsewhere (`pod`).
+//! Eviction of pods that do not fit on their node, within `--max-unavailable`, and the wait for their replacements.
+//! `look.rs` decides which pods to evict.
 
 use std::collections::BTreeMap;
 
@@ -15,19 +15,19 @@ use crate::core::workload::WorkloadView;
 
 pub(super) enum Leaving {
     None,
-    /// Somebody is on the way out, or a successor is on its way.
+    /// An eviction is in progress, or a replacement is not ready yet.
     On,
-    /// Nothing has happened for too long.
+    /// No progress within `--deferred-timeout`.
     Late(Cause),
 }
 
-/// What is waited for: the pod that is there the longest of those that shall leave, or a successor of the last that has left.
-/// In a rollback nobody has to leave any more.
+/// The pod that the step waits on: the oldest pending eviction, or else the last evicted pod, for its replacement. A
+/// rollback waits only for replacements.
 pub(super) struct Waited<'a> {
     pub uid: &'a PodUid,
-    /// Pods that are still there; none where a successor is missing.
+    /// Pods that are still to be evicted; 0 while waiting for a replacement.
     pub there: usize,
-    /// Since when nothing has changed: the last one was asked, or left.
+    /// The time of the last eviction request or pod deletion.
     pub since: Steady,
 }
 
@@ -39,13 +39,13 @@ fn ready(pods: &BTreeMap<PodUid, Pod>) -> impl Iterator<Item = &Pod> {
     pods.values().filter(|pod| pod.seen.ready && !pod.is_gone())
 }
 
-/// How many pods the workload wants; there is nobody to ask once it is gone.
+/// The workload and its desired replicas; `None` once it is deleted.
 fn workload<'a>(observation: &Observation<'a>) -> Option<(&'a WorkloadView, usize)> {
     let WorkloadSighting::Present(workload) = observation.workload else { return None };
     Some((workload, usize::try_from(workload.replicas).unwrap_or(usize::MAX)))
 }
 
-/// How many pods of the workload are not ready, where pods had to leave for the run.
+/// The number of unready replicas, if this run has evicted pods.
 pub(super) fn missing(run: &Run, pods: &BTreeMap<PodUid, Pod>, observation: &Observation<'_>) -> usize {
     let wanted = workload(observation).filter(|_| evicted(pods).next().is_some() && run.started.policy.evicts());
     wanted.map_or(0, |(_, wanted)| wanted.min(run.started.eligible).saturating_sub(ready(pods).count()))
@@ -69,7 +69,7 @@ pub(super) fn waited<'a>(
     }
     let left = || evicted(pods).filter(|(_, pod)| pod.is_gone());
     let (uid, last) = left().max_by_key(|(_, pod)| moved(pod))?;
-    // A pod that somebody adds meanwhile is nobody's successor, and one without the values is none either.
+    // Neither a pod from a scale-up nor a pod without the values counts as a replacement.
     let (_, wanted) = workload(observation)?;
     let have = ready(pods).filter(|pod| pod.seen.asks == Asks::Target).count();
     let is_missing = ready(pods).count() < wanted.min(run.started.eligible) || have < wanted.min(left().count());
@@ -96,13 +96,13 @@ pub(super) fn look(
     Leaving::Late(Cause::NotReplaced { pod, message: message.to_owned(), waited })
 }
 
-/// Those that are asked to leave now.
+/// The pods to evict now.
 pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, observation: &Observation<'_>) -> Vec<Target> {
     let policy = &run.started.policy;
     let Some((workload, wanted)) = workload(observation).filter(|_| policy.evicts() && !run.is_rolling_back()) else {
         return Vec::new();
     };
-    // Somebody may have changed the template since the run began.
+    // The template may have changed since the run started.
     if !workload.new_pods_have(&run.started.target) {
         return Vec::new();
     }

@@ -1,4 +1,4 @@
-//! The result that a run ends with: each pod with its state, what new pods are born with, and where to go from here.
+//! Construction of the final result: pod states, the values that new pods get, the exit code and suggested commands.
 
 use std::sync::Arc;
 
@@ -24,12 +24,12 @@ use crate::core::resources::{ContainerResources, Resources, born_with, carries, 
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::workload::WorkloadKind;
 
-/// The result of a process that may neither go on nor write.
+/// The result of a process that must stop without writing to the record.
 pub fn stopped(rollout: &Rollout, stop: Stop, observation: &Observation<'_>) -> RunResult {
     let lost = matches!(stop, Stop::LostLock { .. });
     let mut result = result(rollout, &Conclusion::Stopped(stop), observation);
     if lost {
-        // What this process knows of the pods is from before another one had them.
+        // The cached pod states predate the takeover.
         (result.pods, result.born_with) = (Vec::new(), ContainerResources::new());
     }
     result
@@ -43,12 +43,12 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     {
         pods.extend(left_out(rollout, observation).chain(replacements(rollout, observation)));
     }
-    // After a rollback a pod that was left out is back like the others.
+    // After a rollback, a skipped pod is at its baseline like the others.
     let validated = matches!(conclusion, Conclusion::Ended(ending) if ending.is_validated());
     let lacks = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
     let is_left = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks(pod.state);
     let left = pods.iter().any(is_left) || rollout.adopting.lacks || !rollout.adopting.stays.is_empty();
-    // Asked to keep the values, and could not.
+    // Persistence was requested but failed.
     let adopts = rollout.run.adoption.is_some() || rollout.adopting.gives_up;
     let is_kept = adopts || !rollout.run.started.policy.persist.is_none();
     let unkept = is_kept && *conclusion == Conclusion::Ended(Ending::ValidatedWithoutPersistence);
@@ -128,7 +128,7 @@ fn is_startup_untested(rollout: &Rollout, observation: &Observation<'_>) -> bool
         && resized.is_some_and(|(pod, baseline)| preflight::is_untested(&run.started.target, &template, baseline, pod))
 }
 
-/// Adds those who had to leave for the run to its end: they are counted when it is known that nobody else will.
+/// Adds the preempted pods to the final entry and event. They are counted last, when no more preemptions can occur.
 pub fn tell_preempted(effects: &mut [Effect], events: &mut [Event], pods: &[String]) {
     for effect in effects {
         let Effect::Record(entries) = effect else { continue };
@@ -154,7 +154,7 @@ pub(super) fn current_template(rollout: &Rollout, observation: &Observation<'_>)
     template
 }
 
-/// The flags of the recommendation with a word for each value that is to be chosen anew.
+/// The recommendation as `--set` flags, with a placeholder for each value.
 fn blanks(rollout: &Rollout, cause: &Cause) -> String {
     let word = if cause.is_want_of_room() { "SMALLER" } else { "OTHER" };
     let one = |(name, block): (&String, &Resources)| {
@@ -164,7 +164,7 @@ fn blanks(rollout: &Rollout, cause: &Cause) -> String {
     rollout.run.started.target.iter().map(one).collect()
 }
 
-/// What pods are back at where the template says otherwise, and what it says.
+/// The restored values that differ from the template, and the template's values for the same keys.
 fn old_values(
     rollout: &Rollout,
     conclusion: &Conclusion,
@@ -187,7 +187,7 @@ fn old_values(
         for (name, block) in &born {
             says.entry(name.clone()).and_modify(|known| *known = known.overlaid(block)).or_insert(*block);
         }
-        // Baselines may differ in what the recommendation does not name.
+        // Baselines may differ in keys that the recommendation does not set.
         if let Some(same) = found.iter_mut().find(|old| old.values == values) {
             same.pods += count;
         } else if !values.is_empty() {
@@ -211,12 +211,12 @@ fn next_commands(
     let command = |verb: &str| format!("kubectl kapr {verb} {workload}");
     let history = format!("kubectl kapr history {workload} --run {}", rollout.run.started.run);
     match conclusion {
-        // The record went with the workload: there is nothing to look at.
+        // The record was deleted with the workload.
         Conclusion::Ended(
             Ending::RolledBack { cause: Cause::WorkloadGone { .. } }
             | Ending::RollbackIncomplete { cause: Cause::WorkloadGone { .. } },
         ) => Vec::new(),
-        // The pods lose the values when they are replaced: the template has to get them, from where it is written.
+        // Replacement pods lose the values, so suggest updating the template at its source.
         Conclusion::Ended(Ending::ValidatedWithoutPersistence) => {
             let follows_nothing = rollout.workload.kind == WorkloadKind::ReplicaSet;
             let keeps = if follows_nothing { "export" } else { "adopt" };
@@ -229,17 +229,17 @@ fn next_commands(
         Conclusion::Ended(Ending::ValidatedAwaitingPersistence) => {
             vec![command("persist status"), command("rollback")]
         }
-        // The next manifest has to have the values too, unless they came from there.
+        // The manifest needs the values too, unless they came from it.
         Conclusion::Ended(Ending::Persisted) if rollout.run.adoption.is_some() => {
             let commit = delivery.is_none().then(|| command("commit"));
             commit.into_iter().chain([command("status"), command("rollback")]).collect()
         }
         Conclusion::Ended(Ending::Persisted) => vec![command("persist status"), command("status")],
-        // No resize in place will ever be taken there: only pods that are born with the values have them.
+        // In-place resize is impossible, so only new pods can get the values.
         Conclusion::Ended(Ending::RolledBack { cause }) if cause.is_pinned() => {
             vec![format!("{}{}", command("export"), set_flags(&rollout.run.started.target)), history]
         }
-        // The same values again would fail again, so other ones come first.
+        // The same values would fail again, so suggest planning others first.
         Conclusion::Ended(Ending::RolledBack { cause }) if cause.denies() => vec![
             format!("{}{}", command("plan"), blanks(rollout, cause)),
             history,
@@ -248,17 +248,17 @@ fn next_commands(
                 rollout.workload, rollout.run.started.revision, rollout.workload.namespace
             ),
         ],
-        // The template still has what was found wrong.
+        // The template still has the failed values.
         Conclusion::Ended(Ending::RolledBack { .. }) if !rollout.adopting.stays.is_empty() => {
             let old = set_flags(&rollout.adopting.stays);
             vec![history, format!("{}{old} --persist=adopt", command("rollout"))]
         }
-        // The manifest has to go back, too. Then it can be brought while the pods stay.
+        // The manifest must be reverted too; `adopt` can then apply it without replacing pods.
         Conclusion::Ended(Ending::RolledBack { cause: Cause::Asked { .. } }) if delivery.is_some() => {
             let brings = delivery.map_or("", Delivery::command);
             vec![history, format!("{} -- {brings}", command("adopt"))]
         }
-        // Undone as asked, and still not what the template says: somebody may have wanted that.
+        // The restored values differ from the template, which the user may have meant to return to.
         Conclusion::Ended(Ending::RolledBack { cause: Cause::Asked { .. } }) if !born_with.is_empty() => {
             vec![history, format!("{}{}", command("rollout"), set_flags(born_with))]
         }
@@ -279,7 +279,7 @@ pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, intent: &Intent) -> Po
         Fate::Foreign if !matches!(shown, Some((PodState::Gone, _))) => {
             (PodState::Foreign, shown.map(|(_, message)| message).unwrap_or_default())
         }
-        // One that could not come back, or has gone, says so itself.
+        // NotRestored and Gone take precedence over Skipped.
         Fate::Skipped if !matches!(shown, Some((PodState::NotRestored | PodState::Gone, _))) => {
             (PodState::Skipped, "left out: stayed Deferred".to_owned())
         }
@@ -305,9 +305,9 @@ fn replacements<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> i
     })
 }
 
-/// Pods that are there and could not be given the values. Who is of an older template was left out on purpose.
+/// Existing pods that were ineligible. Pods of an older template are excluded on purpose and not listed.
 fn left_out<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl Iterator<Item = PodResult> + 'a {
-    // From a template with the values they are born with them.
+    // Pods created from an adopted template already have the values.
     let is_born = move |pod: &Pod| rollout.run.adoption.is_some() && pod.seen.asks == Asks::Target;
     let barred = rollout.pods.iter().filter(move |(_, pod)| matches!(pod.stand, Stand::Barred { .. }) && !is_born(pod));
     barred.filter_map(|(uid, _)| {
@@ -326,7 +326,7 @@ fn left_out<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl 
     })
 }
 
-/// The exit code of a conclusion. `except` says that some pods were left out.
+/// The exit code of a conclusion. `except` is set if some pods were skipped.
 pub(super) fn exit_of(conclusion: &Conclusion, except: bool) -> Exit {
     match conclusion {
         Conclusion::Ended(Ending::Aborted { .. }) => Exit::Done,

@@ -1,5 +1,5 @@
-//! Which patches go out now: never more pods on their way than the policy allows and a node takes, and never more away at once
-//! than the policy and the budgets do.
+//! Selection of the patches to send now, within `--max-in-flight`, the per-node limit, `--max-unavailable` and the
+//! PDBs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::core::resize::{self, ResizeState};
 use crate::core::resources::ContainerResources;
 use crate::core::time::Steady;
 
-/// So many pods of a node are on their way at once: a kubelet takes one after the other.
+/// Maximum resizes in flight per node. A kubelet applies them serially.
 const PER_NODE: usize = 10;
 
-/// Pods on their way, by node.
+/// Resizes in flight, by node.
 struct Crowd {
     nodes: BTreeMap<Arc<str>, usize>,
-    /// On the way back nobody waits for a node.
+    /// A rollback ignores the per-node limit.
     is_urgent: bool,
 }
 
@@ -44,23 +44,23 @@ impl Crowd {
     }
 }
 
-/// What holds pods back that could be patched otherwise.
+/// The limits that block otherwise sendable patches.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct HeldBack {
     pub by_unavailable: bool,
     pub by_budget: bool,
-    /// Nobody will ever say whether the pod may be away, and why.
+    /// Why the PDB will never allow a restart, if so.
     pub for_good: Option<String>,
 }
 
-/// The patches that go out now.
+/// The patches to send now.
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     pub resizes: Vec<Resize>,
     pub held: HeldBack,
 }
 
-/// `at_once`: so many patches may be without an answer.
+/// `at_once` is the limit on concurrent requests.
 pub(super) fn next(
     run: &Run,
     pods: &BTreeMap<PodUid, Pod>,
@@ -76,18 +76,18 @@ pub(super) fn next(
     if sum.due == 0 || calls == 0 || room == 0 && turning == 0 {
         return out;
     }
-    // While the place of a pod that had to leave is empty, nobody else goes away.
+    // No restarts while an evicted pod awaits its replacement.
     let is_replacing = !run.is_rolling_back() && replace::waited(run, pods, observation).is_some();
     let mut away = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.away) };
     if run.is_rolling_back() {
-        // A pod that left may lack the room that only the rollback makes: that goes on pod by pod.
+        // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
         let rest = policy.max_unavailable.saturating_sub(replace::missing(run, pods, observation));
         away = away.min(rest.max(usize::from(sum.away == 0)));
     }
     let mut budget = match &observation.budget {
         Budget::Unknown | Budget::Unreadable { .. } | Budget::Hopeless { .. } => 0,
         Budget::Unlimited => usize::MAX,
-        // A pod that has not stopped yet is still counted as one that is there.
+        // The PDB still counts a pod that is about to restart as healthy.
         Budget::Limited { allowed, .. } => allowed.saturating_sub(sum.leaving),
     };
     let mut crowd = Crowd::of(run, pods, observation);
@@ -110,7 +110,7 @@ pub(super) fn next(
         };
         let Some(changes) = due(run, uid, pod, view) else { continue };
         let restarts = restarts(view, &changes);
-        // Restarting a pod that is not ready takes nobody away.
+        // Restarting an unready pod is not a disruption.
         if restarts && view.is_ready() && !pod.away {
             if budget == 0 {
                 out.held.for_good = observation.budget.hopeless();
@@ -134,7 +134,7 @@ pub(super) fn next(
     out
 }
 
-/// The pods that are on their way, by node, beside `others`. One that waits for room keeps no kubelet busy.
+/// Adds this run's resizes in flight to `others`, by node. A Deferred resize does not occupy the kubelet.
 pub(super) fn flying(pods: &BTreeMap<PodUid, Pod>, others: BTreeMap<Arc<str>, usize>) -> BTreeMap<Arc<str>, usize> {
     let waits = |pod: &Pod| matches!(pod.stand, Stand::Moving(ResizeState::Deferred(_)));
     let flying = pods.values().filter(|pod| pod.is_flying() && !waits(pod));
@@ -144,7 +144,7 @@ pub(super) fn flying(pods: &BTreeMap<PodUid, Pod>, others: BTreeMap<Arc<str>, us
     })
 }
 
-/// The pods to be patched, each with the moment before which it is not.
+/// The pods that need a patch, in priority order, each with the end of its backoff.
 fn in_turn<'a>(
     run: &Run,
     pods: &'a BTreeMap<PodUid, Pod>,
@@ -158,7 +158,7 @@ fn in_turn<'a>(
     queues.into_iter().flatten()
 }
 
-/// Who comes first: pods that ask for something else already, because it may still be given to them; then the one that failed the
+/// Patch priority: first pods with an outstanding resize, which might still be applied, then the pod that failed the
 /// run.
 fn turn_of(run: &Run, uid: &PodUid, pod: &Pod) -> usize {
     let name = || run.intents.get(uid).map(|intent| &*intent.name);
@@ -173,7 +173,7 @@ fn turn_of(run: &Run, uid: &PodUid, pod: &Pod) -> usize {
     }
 }
 
-/// Whether a container restarts for these changes. Taking back what the kubelet has not begun with changes nothing there.
+/// Whether these changes restart a container. Reverting a pending resize does not.
 fn restarts(view: &PodView, changes: &ContainerResources) -> bool {
     changes.iter().filter_map(|(name, block)| Some((view.containers.get(name.as_str())?, block))).any(
         |(container, block)| {
@@ -183,7 +183,7 @@ fn restarts(view: &PodView, changes: &ContainerResources) -> bool {
     )
 }
 
-/// The keys to change of a pod that is to be patched.
+/// The keys to patch, if any.
 fn due(run: &Run, uid: &PodUid, pod: &Pod, view: &PodView) -> Option<ContainerResources> {
     let changes = changes(run, run.intents.get(uid)?, view, &pod.aim);
     (!changes.is_empty()).then_some(changes)

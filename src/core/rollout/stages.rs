@@ -1,4 +1,4 @@
-//! The one place where the stage of a run changes: from step to step, into the rollback, to the end.
+//! Stage transitions of a running rollout: between steps, into a rollback, and to the end.
 
 use jiff::Timestamp;
 
@@ -19,9 +19,9 @@ use crate::core::pod::PodUid;
 use crate::core::startup::StartupCheck;
 
 impl Rollout {
-    /// Changes the stage as often as what was seen allows.
+    /// Makes every stage transition that the observation allows.
     pub(super) fn proceed(&mut self, observation: &Observation<'_>, out: &mut Out) {
-        // Nothing that a pod does changes what was proven, and a process that was asked to stop decides nothing any more.
+        // Pod failures no longer count once the run is validated, and a stopping process makes no decisions.
         let is_judged = !self.run.is_rolling_back() && !matches!(self.run.stage, Stage::Persisting { .. });
         if self.is_working() && is_judged {
             let bad = self.sum.bad.as_ref().and_then(|uid| self.pods.get(uid));
@@ -38,7 +38,7 @@ impl Rollout {
         }
     }
 
-    /// One change of stage, if one is due.
+    /// Makes one transition, if one is due.
     fn advance(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
         // A superseded run may have left the workload paused.
         if matches!(self.run.stage, Stage::Stepping { .. }) && self.run.adoption.is_some() {
@@ -90,7 +90,7 @@ impl Rollout {
         }
         self.empty = None;
         let is_full = self.sum.touched() >= places.wanted;
-        // A pod that was left out gives its place to another one as soon as it is back.
+        // A skipped pod frees its slot once it is restored.
         if self.sum.taken == 0 && is_full && self.sum.open == 0 {
             let message = "no pod of this step is left that could prove the change: others have changed them, or they were left out";
             self.roll_back(Cause::NothingLeft { message: message.to_owned() }, observation, out);
@@ -109,8 +109,8 @@ impl Rollout {
         done
     }
 
-    /// Takes as many pods as the step lacks; they are looked at at once, so that their patches go out with the entry. `None`:
-    /// the step has lost too many, and the run goes back.
+    /// Selects pods for the step's free slots and reconciles them at once, so that their patches follow the entry.
+    /// Returns `None` after starting a rollback because the step lost too many pods.
     fn take(&mut self, step: usize, observation: &Observation<'_>, out: &mut Out) -> Option<Places> {
         let share = choose::share(&self.run, step);
         let places = Places::of(&self.run, step, &self.sum);
@@ -133,15 +133,15 @@ impl Rollout {
         Some(places)
     }
 
-    /// What a later process needs to know that these pods were left alone since.
+    /// The generations that let a resumed run verify that these pods are unchanged.
     fn generations(&self, observation: &Observation<'_>) -> Generations {
         let taken = self.pods.iter().filter(|(_, pod)| matches!(pod.fate, Some(Fate::Taken { .. })) && !pod.is_gone());
         let of = |(uid, _): (&PodUid, &Pod)| Some((uid.clone(), observation.pods.get(uid)?.generation));
         Generations::of(&taken.filter_map(of).collect::<Vec<_>>())
     }
 
-    /// The pause is over when its time has passed and every pod of the step is still ready. A step that brought no pod, and one
-    /// that was passed before and only had to catch up with new pods, has none.
+    /// The pause ends when its time is up and every pod of the step is ready. A step has no pause if it added no pods,
+    /// or if it passed earlier and only picked up new pods.
     fn advance_pause(&mut self, step: usize, since: Timestamp, observation: &Observation<'_>, out: &mut Out) -> bool {
         if let Some(changed) = self.refill(step, observation, out) {
             return changed;
@@ -170,8 +170,8 @@ impl Rollout {
         out.events.push(Event::StepPassed { step, share, pods: self.sum.taken });
     }
 
-    /// A step that was at target has lost pods: others are taken in their place, and the step begins again with them. `None`
-    /// when nothing of the kind is so.
+    /// Selects substitutes for pods that a step lost after reaching its target, which restarts the step. Returns `None`
+    /// if there is nothing to do.
     fn refill(&mut self, step: usize, observation: &Observation<'_>, out: &mut Out) -> Option<bool> {
         if let Some(changed) = self.replace(observation, out) {
             return Some(changed);
@@ -190,12 +190,11 @@ impl Rollout {
         None
     }
 
-    /// Pods that leave because they cannot have the values where they are: nobody else is tried until they and their successors
-    /// are through. `None`: there are none.
+    /// Blocks the step until evicted pods have ready replacements. Returns `None` if no eviction is pending.
     fn replace(&mut self, observation: &Observation<'_>, out: &mut Out) -> Option<bool> {
         match replace::look(&self.run, &self.pods, observation, &mut out.limits) {
             replace::Leaving::None => {
-                // Their places are taken. Should one be empty later, the wait for it begins then.
+                // All are replaced. If a replacement disappears later, its timeout starts then.
                 if self.run.started.policy.evicts() {
                     let left = self.pods.values_mut().filter(|pod| pod.fate == Some(Fate::Evicted) && pod.is_gone());
                     left.for_each(|pod| pod.since = observation.steady);
@@ -210,7 +209,7 @@ impl Rollout {
         }
     }
 
-    /// No pod is left for now: a rollout with strategy Recreate has such moments. In the end it fails the run.
+    /// Waits for an eligible pod, as during a Recreate rollout. Fails the run after `--resize-timeout`.
     fn wait_for_pods(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
         let since = *self.empty.get_or_insert(observation.steady);
         let over = out.limits.over(since, self.run.started.policy.resize_timeout);
@@ -220,8 +219,8 @@ impl Rollout {
         over
     }
 
-    /// Every step has passed. Pods that came since then get the values too, and those that are starting are waited for; who
-    /// cannot have them is named in the result.
+    /// After the last step, resizes pods created since and waits for pods that are starting. Ineligible pods are listed
+    /// in the result.
     fn finish(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
         let last = self.run.started.policy.steps.shares().len() - 1;
         let places = Places::of(&self.run, last, &self.sum);
@@ -250,7 +249,7 @@ impl Rollout {
     pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut Out) {
         let pods = self.run.intents.values().filter(|intent| intent.fate != Fate::Foreign).count();
         self.record(out, Entry::RollbackStarted { cause: cause.clone(), keeps: false }, observation.now);
-        // With the failure, not with the end of the rollback: whatever becomes of that, the revision was found wrong.
+        // Deny the revision now, regardless of how the rollback ends.
         // A failed replacement pod is the exception: the rollback first shows whether it starts with the old values.
         if cause.denies() && !matches!(self.run.startup, Some(StartupCheck::Replacing(_))) {
             let revision = self.run.started.revision.clone();
@@ -260,7 +259,7 @@ impl Rollout {
         self.turn(observation, out);
     }
 
-    /// The run wants something else of every pod.
+    /// Reconciles every selected pod after the run's goal has changed.
     fn turn(&mut self, observation: &Observation<'_>, out: &mut Out) {
         self.startup.reset_phase();
         if observation.blind.is_none() {
@@ -270,8 +269,8 @@ impl Rollout {
         self.pods.values_mut().for_each(|pod| pod.until = Some(observation.steady));
     }
 
-    /// Pods stay as they are. What one asks for and was not given is taken back first: it would keep others out of the node, and
-    /// might be given to it much later.
+    /// Ends the run and leaves the pods as they are. Pending resizes are cancelled first, because they reserve node
+    /// capacity and might be applied much later.
     pub(super) fn abort(&mut self, by: &str, observation: &Observation<'_>, out: &mut Out) {
         self.turn(observation, out);
         let asks = |pod: &Pod| {
@@ -317,7 +316,8 @@ impl Rollout {
         true
     }
 
-    /// Whether the place of each pod that left for the run is taken again. The last one is named where that takes too long.
+    /// Whether the wait for replacements of evicted pods is over. On timeout, the last evicted pod is marked
+    /// NotRestored.
     fn has_successors(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
         let Some(waited) = replace::waited(&self.run, &self.pods, observation) else { return true };
         let (uid, is_late) =

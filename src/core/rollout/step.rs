@@ -1,7 +1,7 @@
-//! One look of a run at the world.
+//! One reconcile of a run.
 //!
-//! Each look goes the same way: answers, wishes, the pods, the stage, the patches. What follows for the run is read from the
-//! stands of the pods (`pod.rs`, `sum.rs`); what was decided leaves as entries, effects and events.
+//! The order is fixed: API responses, commands, pods, stage, patches. Decisions are derived from the pod states
+//! (`pod.rs`, `sum.rs`) and returned as record entries, effects and events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,40 +40,40 @@ use crate::core::startup::trial;
 use crate::core::time::{Limits, Steady, elapsed};
 use crate::core::workload::WorkloadRef;
 
-/// A run that this process drives: what is recorded, and each pod as it stands.
+/// A run driven by this process: its recorded state plus the state of each pod.
 #[derive(Clone, Debug)]
 pub struct Rollout {
     pub workload: WorkloadRef,
     pub run: Run,
     pub(super) server_minor: u32,
     pub(super) pods: BTreeMap<PodUid, Pod>,
-    /// Counted from `pods` after each change.
+    /// Recomputed from `pods` after each change.
     pub(super) sum: Sum,
-    /// Since when the stage lasts, with the time that the record has for it.
+    /// The start of the current stage, as recorded and in connected time.
     pub(super) stage: (Timestamp, Steady),
-    /// Since when there has been no pod to work on.
+    /// Since when no pod has been eligible.
     pub(super) empty: Option<Steady>,
     pub(super) work: Work,
     pub(super) pace: Pace,
-    /// What this process knows of the analysis beyond the record.
+    /// Analysis state that is not recorded.
     pub(super) analysis: Option<Progress>,
     pub(super) adopting: Adopting,
     pub(super) startup: StartupState,
     /// The earlier runs, for the health recheck.
     pub(super) history: Vec<RunSummary>,
-    /// Values that earlier runs may have left on pods, with their numbers, the last one first.
+    /// Values that earlier runs may have left on pods, with their run numbers, newest first.
     pub(super) earlier: Vec<(u32, ContainerResources)>,
-    /// What comes back into the cluster when the run is undone.
+    /// An earlier run's admission policy, to reinstall on rollback.
     pub(super) displaced: Option<Displaced>,
 }
 
-/// Whether this process goes on.
+/// The lifecycle of this process within the run.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Work {
     On,
-    /// It has asked for the values to be kept, and waits for the answer.
+    /// Waiting for the response to a persistence or adoption request.
     Ordered,
-    /// Starts nothing new; stops when every patch is answered.
+    /// Sends nothing new, and stops once no request is in flight.
     Stopping {
         why: Stop,
         since: Steady,
@@ -81,42 +81,42 @@ pub(super) enum Work {
     Over(Conclusion),
 }
 
-/// What one look at the world led to.
-#[must_use = "effects that are not performed leave the run standing"]
+/// The outcome of one reconcile.
+#[must_use = "the run stalls unless the effects are performed"]
 #[derive(Debug)]
 pub struct Step {
     pub rollout: Rollout,
-    /// In order. `Record` comes first: nothing after it is done before it was written.
+    /// In order. `Record` comes first and must succeed before any other effect runs.
     pub effects: Vec<Effect>,
     pub events: Vec<Event>,
     pub waiting: Option<WaitingOn>,
-    /// How long from now time alone changes something.
+    /// The time until the next deadline.
     pub wake_after: Option<std::time::Duration>,
     /// The run is over, or this process stops here.
     pub conclusion: Option<Conclusion>,
 }
 
-/// What a step of the machine has said so far.
+/// The output accumulated during a reconcile.
 #[derive(Debug)]
 pub(super) struct Out {
     pub entries: Vec<Entry>,
     pub resizes: Vec<Resize>,
     pub evictions: Vec<Target>,
     pub events: Vec<Event>,
-    /// To the metrics server.
+    /// Prometheus queries.
     pub questions: Option<Vec<Question>>,
-    /// To the cluster, once everything is proven.
+    /// The persistence request, after validation.
     pub order: Option<Order>,
-    /// On the template itself, and what came of the last one.
+    /// The adoption request, followed by the response to the previous one.
     pub template: Option<adopt::Order>,
     pub adopted: Option<adopt::Answer>,
     pub lets_go: bool,
     pub startup: Option<trial::Request>,
-    /// Those of the run; each pod knows its own.
+    /// Run-level deadlines. Each pod tracks its own.
     pub limits: Limits,
 }
 
-/// Takes the rollout and what was seen; returns the next rollout and what to do.
+/// Reconciles once: returns the next rollout and the effects to perform.
 pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
     let mut out = Out {
         entries: Vec::new(),
@@ -176,7 +176,7 @@ pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
 }
 
 impl Rollout {
-    /// Takes up a run as the record tells it: fresh after `RunStarted`, or where another process left it.
+    /// Starts from the recorded state of a new or resumed run.
     pub fn new(workload: WorkloadRef, run: Run, server_minor: u32) -> Self {
         Self {
             workload,
@@ -197,7 +197,7 @@ impl Rollout {
         }
     }
 
-    /// The same with what the record says of the runs before: where old values come from, and what kept them.
+    /// Adds the history of earlier runs: the values they left and the policy that persisted them.
     #[must_use]
     pub fn after_runs_of(mut self, record: &Record) -> Self {
         self.earlier = record.left_on_pods();
@@ -206,17 +206,17 @@ impl Rollout {
         self
     }
 
-    /// Whether the scheduler could end pods of others for this run.
+    /// Whether the scheduler can preempt other pods for a resize.
     pub const fn ends_others(&self) -> bool {
         self.server_minor >= preemption::SINCE
     }
 
-    /// It could, and may not.
+    /// Whether preemption is possible but not allowed.
     pub const fn spares_others(&self) -> bool {
         self.ends_others() && !self.run.started.policy.allow_preemption
     }
 
-    /// Pods that are on their way, by node.
+    /// Resizes in flight, by node.
     pub fn flying(&self) -> BTreeMap<Arc<str>, usize> {
         send::flying(&self.pods, BTreeMap::new())
     }
@@ -229,9 +229,9 @@ impl Rollout {
         matches!(self.work, Work::On | Work::Ordered)
     }
 
-    /// Says an entry and lives by it: the same fold that a resume would do.
+    /// Emits an entry and applies it exactly as a resume would replay it.
     pub(super) fn record(&mut self, out: &mut Out, entry: Entry, now: Timestamp) {
-        self.run.apply(entry.clone(), now).expect("the machine records only what the fold accepts");
+        self.run.apply(entry.clone(), now).expect("the state machine emits only valid entries");
         out.entries.push(entry);
     }
 
@@ -240,7 +240,7 @@ impl Rollout {
         self.work = Work::Stopping { why, since };
     }
 
-    /// Since when the stage lasts, of which the record says since when it does: what passed before this process came counts.
+    /// The stage's recorded start in connected time. Time before this process started counts as elapsed.
     pub(super) fn stage_since(&mut self, recorded: Timestamp, observation: &Observation<'_>) -> Steady {
         if self.stage.0 != recorded {
             self.stage = (recorded, observation.steady.before(elapsed(recorded, observation.now)));
@@ -248,7 +248,7 @@ impl Rollout {
         self.stage.1
     }
 
-    /// Takes the answers in, and says whose they are.
+    /// Handles the resize responses and returns the affected pods.
     fn hear(&mut self, observation: &Observation<'_>, out: &mut Out) -> BTreeSet<PodUid> {
         let mut answered = BTreeSet::new();
         for (uid, answer) in &observation.answers {
@@ -273,13 +273,13 @@ impl Rollout {
             answered.insert(uid.clone());
         }
         if observation.blind.is_some() && !answered.is_empty() {
-            // They are looked at as soon as something can be seen again.
+            // Reconcile them as soon as the connection is back.
             self.sum.until = Some(observation.steady);
         }
         answered
     }
 
-    /// What a reader is told of a pod that was shown otherwise before.
+    /// The event for a pod whose user-visible state changed.
     fn told(
         &self,
         uid: &PodUid,
@@ -310,7 +310,7 @@ impl Rollout {
             }
             Some(Command::Abort { by }) => return self.abort(by, observation, out),
         };
-        // Nobody leaves a workload that may be held.
+        // Do not stop while the workload may be paused for adoption.
         if self.work == Work::Ordered && self.run.adoption.is_some() {
             self.adopting.stop = Some(stop);
             out.lets_go = true;
@@ -319,8 +319,8 @@ impl Rollout {
         self.stop(stop, observation);
     }
 
-    /// Looks at the pods that may stand otherwise than before, and writes down whom the run leaves alone.
-    /// `answered`: pods that news came of in another way.
+    /// Reconciles the pods that changed, reached a deadline or are in `answered`, and records the pods that the run
+    /// excludes.
     fn see(&mut self, answered: BTreeSet<PodUid>, observation: &Observation<'_>, out: &mut Out) {
         let due = |(uid, pod): (&PodUid, &Pod)| {
             let is_due = pod.until.is_some_and(|until| until <= observation.steady);
@@ -393,7 +393,7 @@ impl Rollout {
             pod.away |= resize.restarts;
             pod.began.get_or_insert(now);
         }
-        // Restarts from before the kubelet begins with a patch are not to be blamed on it.
+        // Record the restart counts again, so that restarts from before the resize are not attributed to it.
         let some = if self.sum.restarted > 0 { Some(&self.pods) } else { None };
         let restarted = some.into_iter().flatten();
         let restarted = restarted.filter(|(_, pod)| pod.seen.restarted && !matches!(pod.stand, Stand::Due { .. }));
@@ -421,7 +421,7 @@ impl Rollout {
         sending.held
     }
 
-    /// Asked to stop, and every patch is answered: say so in the record and leave.
+    /// Records a requested stop once no request is in flight.
     fn stop_when_quiet(&mut self, observation: &Observation<'_>, out: &mut Out) {
         let Work::Stopping { why, since } = self.work.clone() else { return };
         let sending = self.pods.values().any(|pod| matches!(pod.stand, Stand::Sent { .. }));

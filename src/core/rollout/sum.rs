@@ -1,4 +1,4 @@
-//! What the stands of all pods come to: counted from them, never kept beside them.
+//! Pod counts of a run. Always recomputed from the pod states, never updated incrementally.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +12,22 @@ use crate::core::time::Steady;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Sum {
-    /// Taken by this run and there, without those that are over the share.
+    /// Existing selected pods, excluding the surplus.
     pub taken: usize,
-    /// Taken and not patched yet.
+    /// Selected and not patched yet.
     pub idle: usize,
-    /// Of those, as many as a workload that has become smaller spares for now: they are patched when a step has room for them.
+    /// Unpatched pods beyond the step's share after a scale-down. They wait for a step with free slots.
     pub over: usize,
-    /// Of those, at target and ready for long enough.
+    /// Selected pods that are at target and ready for `--min-ready`.
     pub ready: usize,
-    /// Touched by this run, there, and not to be proven any more: changed by others, leaving, or not back yet.
+    /// Existing touched pods that no longer count toward validation: foreign, being evicted, or skipped and not
+    /// restored yet.
     pub left: usize,
-    /// Not touched, and could be.
+    /// Eligible and not selected.
     pub free: usize,
-    /// Not touched, and may become free by themselves.
+    /// Temporarily ineligible.
     pub soon: usize,
-    /// Taken by the present step and gone, for another reason than a new template; or set back by others.
+    /// Pods of the current step that were deleted other than by a template rollout, plus reverted pods.
     pub lost: usize,
     /// Pods that another client reverted to their baseline, in any step.
     pub reverted: usize,
@@ -36,31 +37,30 @@ pub(super) struct Sum {
     pub least_stable: Option<(u8, PodUid)>,
     /// The most readiness losses of any pod before it was resized.
     pub control_losses: u8,
-    /// They take room of `--max-in-flight`.
+    /// Pods that count toward `--max-in-flight`.
     pub flying: usize,
-    /// To be patched.
+    /// Pods that need a patch.
     pub due: usize,
-    /// To be patched although they are on their way already: that takes no more room.
+    /// Pods in flight that need another patch. They use no additional slot.
     pub turning: usize,
-    /// A patch was sent and is not answered.
+    /// Pods with a patch request in flight.
     pub sending: usize,
-    /// Away, or about to be, because of a restart of this run.
+    /// Pods that are, or are about to be, unavailable because this run restarts them.
     pub away: usize,
-    /// Of those, still ready: no budget has counted them out yet.
+    /// Those of them that are still ready, and so still count as healthy in a PDB.
     pub leaving: usize,
-    /// With containers that were restarted since they were taken.
+    /// Pods that restarted after selection and before their resize started.
     pub restarted: usize,
-    /// On their way back, or waited for in a rollback.
+    /// Pods whose restore is not complete.
     pub open: usize,
-    /// When time alone changes something about one of them.
+    /// The earliest pod deadline.
     pub until: Option<Steady>,
-    /// The first that fails the run.
+    /// The first pod that fails the run.
     pub bad: Option<PodUid>,
-    /// Their node has the patch, and works on it.
+    /// Patched pods that are not Deferred and not yet resized.
     pub resizing: usize,
-    /// Put off until their node has room.
     pub deferred: usize,
-    /// Pods that are waited for, and the one that is so the most urgently, for the longest.
+    /// The number of awaited pods, followed by the most urgent one (the oldest among equals).
     pub waits: usize,
     pub slowest: Option<(u8, Steady, PodUid)>,
 }
@@ -87,12 +87,12 @@ impl Sum {
         sum
     }
 
-    /// Pods of this run that are there. What the steps allow is a promise about them.
+    /// Existing pods that this run has touched. A step's share limits this number.
     pub(super) const fn touched(&self) -> usize {
         self.taken + self.left
     }
 
-    /// Pods that are touched or could be.
+    /// Touched pods plus eligible ones.
     pub(super) const fn eligible(&self) -> usize {
         self.touched() + self.free
     }
@@ -106,7 +106,7 @@ impl Sum {
         }
     }
 
-    /// Ten thousand pods are counted after each answer: a stand is looked at with `match`, which costs less than to compare it.
+    /// Hot path: runs for 10,000 pods after every response, so it uses `match` rather than the slower `==`.
     fn add(&mut self, uid: &PodUid, pod: &Pod, step: Option<usize>) {
         match pod.stand {
             Stand::Free => self.free += 1,
@@ -154,7 +154,7 @@ impl Sum {
             self.deferred += usize::from(is_deferred);
             self.resizing += usize::from(!is_deferred);
         }
-        // What an abort leaves as it is, is not waited for.
+        // An abort does not wait for pods that it leaves unchanged.
         let stays = pod.aim == Aim::Now && pod.is_settled();
         if let Some(rank) = pod.state().filter(|_| !stays).and_then(|state| urgency(state, &pod.stand)) {
             self.waits += 1;
@@ -166,8 +166,8 @@ impl Sum {
     }
 }
 
-/// How much a state calls for attention; `None` when nothing is awaited of the pod.
-/// A pod that only has to stay ready is waited for last.
+/// The priority of a state in wait messages; `None` if the pod is not awaited. A pod that only has to stay ready ranks
+/// below one that is unready.
 const fn urgency(state: PodState, stand: &Stand) -> Option<u8> {
     match state {
         PodState::Failed => Some(7),

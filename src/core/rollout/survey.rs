@@ -1,7 +1,6 @@
-//! Where a recorded run stands, for somebody who only reads: one look at the pods, and no change of phase.
+//! Read-only inspection of a recorded run, for `status`: one pod reconcile without stage transitions.
 //!
-//! It is the machine's own look, so that a reader and the operator call the same thing by the same name. Nothing that it
-//! would write or send leaves this file.
+//! It reuses the state machine, so `status` and the running process report the same states. All effects are discarded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,22 +22,22 @@ use crate::core::pod::PodUid;
 use crate::core::time::{Steady, elapsed};
 use crate::core::workload::WorkloadRef;
 
-/// A run and its pods at one moment.
+/// A snapshot of a run and its pods.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Survey {
-    /// Every pod that the run has or had an intent for.
+    /// Every pod that the run has selected.
     pub pods: BTreeMap<PodUid, PodEvent>,
-    /// Since when each of them is in its state, as far as the record tells.
+    /// When each pod entered its state, as far as the record shows.
     pub since: BTreeMap<PodUid, Timestamp>,
-    /// Since when pods have been seen at target and ready: what the next look has to know, because the record does not.
+    /// Since when each pod has been observed at target and ready. Not recorded, so pass it to the next call.
     pub ready_since: BTreeMap<PodUid, Timestamp>,
-    /// What a process that works on it waits for; `None` when it waits for nothing, or the run has ended.
+    /// The run's current wait; `None` if there is none or the run has ended.
     pub waiting: Option<WaitingOn>,
     /// The result, once the run has ended.
     pub result: Option<RunResult>,
 }
 
-/// Looks at the pods of a run of this record. `ready_since` is that of the last look at the same run.
+/// Inspects a run of this record. `ready_since` comes from the previous call for the same run.
 pub fn survey(
     workload: WorkloadRef,
     run: &Run,
@@ -69,7 +68,7 @@ pub fn survey(
         }
         if is_aborted && intent.is_some_and(|intent| intent.fate != Fate::Foreign) {
             if pod.seen.asks == Asks::Baseline && matches!(pod.stand, Stand::Foreign(_)) {
-                // The abort has set it back, and nobody else.
+                // The abort reverted it, not another client.
                 pod.stand = Stand::Due { tries: 0, again: None };
             }
             pod.stay();
@@ -84,7 +83,7 @@ pub fn survey(
     let wall = |mark: Steady| observation.wall(mark);
     let since = |intent: &Intent, pod: &Pod| {
         let is_ready = pod.state() == Some(PodState::Ready);
-        // A pod that was ready when its step was at target has been since then.
+        // A pod has been ready since its step reached its target.
         intent.settled.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
     };
     let ready = |pod: &Pod| if let Stand::There { ready, .. } = pod.stand { ready.map(wall) } else { None };
@@ -99,7 +98,7 @@ pub fn survey(
     }
 }
 
-/// Pods that have come or gone since are no part of how the run ended.
+/// Ignores pod creations and deletions after the run ended.
 fn as_it_ended(mut result: RunResult, at: Timestamp, observation: &Observation<'_>) -> RunResult {
     let born = |pod: &PodResult| observation.pods.get(&PodUid::new(&pod.uid)).and_then(|view| view.created_at);
     result.pods.retain(|pod| born(pod).is_none_or(|born| born <= at));
@@ -110,7 +109,7 @@ fn as_it_ended(mut result: RunResult, at: Timestamp, observation: &Observation<'
     result
 }
 
-/// The stage in which the machine wants of the pods what the ended run left them with.
+/// The stage whose pod goals match the state that the ended run left.
 fn stage_before(ending: &Ending, run: &Run) -> Stage {
     if let Some(cause) = ending.cause() {
         Stage::RollingBack { cause: cause.clone(), since: run.at, keeps: false }
@@ -119,8 +118,7 @@ fn stage_before(ending: &Ending, run: &Run) -> Stage {
     }
 }
 
-/// What is known of the pod's readiness: pods of steps that were at target have been ready for long enough, and the last look
-/// has seen others.
+/// The pod's known readiness: from the record if its step reached its target, otherwise from the previous call.
 fn known(run: &Run, uid: &PodUid, ready: Option<&Timestamp>, observation: &Observation<'_>) -> Option<Pod> {
     let intent = run.intents.get(uid)?;
     let proven = step_of(run, intent).is_some_and(|step| step.at_target.is_some());
@@ -130,8 +128,8 @@ fn known(run: &Run, uid: &PodUid, ready: Option<&Timestamp>, observation: &Obser
     Some(Pod::new(Some(intent.fate), Aim::Target, there, since))
 }
 
-/// Since when a pod is in its state is not recorded; the kubelet's condition and the step's beginning are. A process
-/// that takes the run up from another one has another clock: it counts from when it came.
+/// Estimates when the pod entered its state, which is not recorded, from the kubelet's condition or the step's start. A
+/// resumed run counts from the resume, as its process does.
 fn as_recorded(run: &Run, uid: &PodUid, mut pod: Pod, observation: &Observation<'_>) -> Pod {
     let Some(intent) = run.intents.get(uid) else { return pod };
     let undoing = if let Stage::RollingBack { since, .. } = &run.stage { Some(*since) } else { None };
@@ -142,7 +140,7 @@ fn as_recorded(run: &Run, uid: &PodUid, mut pod: Pod, observation: &Observation<
     let passed = elapsed(condition.filter(|_| is_deferred).unwrap_or(start), observation.now);
     pod.since = observation.steady.before(passed);
     if !matches!(pod.stand, Stand::There { .. }) {
-        // Every limit was counted from this look.
+        // The deadlines were computed from now, so shift them too.
         pod.until = pod.until.map(|until| until.before(passed));
     }
     pod
@@ -240,31 +238,31 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_of_a_step_that_is_done_is_ready_and_the_pause_keeps_its_beginning() {
+    fn a_pod_of_a_completed_step_is_ready_and_the_pause_keeps_its_start() {
         let (state, waiting, result) = look(&run(Stage::Pausing { step: 0, since: START }, true), pod("25m"));
         assert_eq!(state, PodState::Ready);
-        // Long over: the reader changes nothing, so it is still what the record says.
+        // The pause has expired, but inspection makes no transition.
         let until = Some(after(START, Policy::default().pause));
         assert_eq!(waiting, Some(WaitingOn { reason: WaitReason::Pause, since: START, until }));
         assert_eq!(result, None);
     }
 
     #[test]
-    fn a_pod_that_an_abort_found_waiting_is_left_out() {
+    fn a_pod_whose_resize_an_abort_cancelled_is_skipped() {
         let by = "ana@laptop".to_owned();
         let seen = |cpu| look(&run(ended(Ending::Aborted { by: by.clone() }), false), pod(cpu)).0;
         assert_eq!((seen("25m"), seen("20m")), (PodState::Applied, PodState::Skipped));
     }
 
     #[test]
-    fn a_pod_that_did_not_come_back_is_still_told_of() {
+    fn a_pod_that_was_not_restored_is_still_reported() {
         let ending = Ending::RollbackIncomplete { cause: Cause::Asked { by: "ana@laptop".into() } };
         let stage = Stage::Ended { ending, at: START, not_restored: vec!["web-0".into()] };
         assert_eq!(look(&run(stage, true), pod("25m")).0, PodState::NotRestored);
     }
 
     #[test]
-    fn a_pod_of_the_present_step_is_ready_once_it_was_seen_so_for_long_enough() {
+    fn a_pod_of_the_current_step_is_ready_after_min_ready() {
         let (run, uid) = (run(Stage::Stepping { step: 0 }, false), PodUid::new("pod-uid-0"));
         let first = look_again(&run, pod("25m"), 100, &BTreeMap::new());
         assert_eq!((first.pods[&uid].state, first.since[&uid]), (PodState::Applied, START));
@@ -276,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deferred_pod_waits_since_the_kubelet_said_so() {
+    fn a_deferred_wait_starts_at_the_kubelet_condition() {
         let mut pod = pod("25m");
         let said = after(START, Duration::from_secs(40));
         pod.resize_pending = Some(ResizeCondition {
@@ -292,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_run_is_looked_at_for_what_it_left() {
+    fn an_ended_run_is_compared_with_the_values_it_left() {
         let undone = ended(Ending::RolledBack { cause: Cause::Asked { by: "ana@laptop".into() } });
         let (state, waiting, result) = look(&run(undone, true), pod("20m"));
         assert_eq!((state, waiting), (PodState::Restored, None));

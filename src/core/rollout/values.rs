@@ -1,4 +1,4 @@
-//! What the containers of a pod shall have, what has to be patched for that, and whose values they have now.
+//! Desired container resources, the patch that reaches them, and detection of changes by other clients.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use crate::core::pod::PodView;
 use crate::core::resize;
 use crate::core::resources::{ContainerResources, Key, Resources};
 
-/// Every value of the touched containers is one that this run, or one that it superseded, knows. One that its node has no room
-/// for is nobody's: what the container has counts then.
+/// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
+/// resize is pending, a known applied value is enough.
 pub(super) fn is_ours(run: &Run, intent: &Intent, view: &PodView) -> Result<(), String> {
     for (name, baseline) in &*intent.baseline {
         let Some(container) = view.containers.get(name.as_str()) else {
@@ -30,13 +30,13 @@ pub(super) fn is_ours(run: &Run, intent: &Intent, view: &PodView) -> Result<(), 
     Ok(())
 }
 
-/// The container had the value before, or a run wanted it.
+/// Whether the value is the baseline or the target of this or a superseded run.
 fn is_known(run: &Run, (name, baseline): (&String, &Resources), key: Key, is: Option<u64>) -> bool {
     let mut targets = std::iter::once(&run.started.target).chain(&run.former).filter_map(|target| target.get(name));
     is == baseline.get(key) || is.is_some() && targets.any(|block| block.get(key) == is || adds_request(block, key, is))
 }
 
-/// A limit that comes without a request makes the API server add a request of the same value.
+/// The API server defaults a missing request to the limit.
 fn adds_request(block: &Resources, key: Key, is: Option<u64>) -> bool {
     match key {
         Key::RequestsCpu => block.get(Key::LimitsCpu) == is,
@@ -45,8 +45,7 @@ fn adds_request(block: &Resources, key: Key, is: Option<u64>) -> bool {
     }
 }
 
-/// What the touched containers of this pod shall have. A key that the spec has beyond that was added by this run and cannot
-/// be removed in place: it stays as it is.
+/// The desired resources of the touched containers. A key that this run added cannot be removed in place and is kept.
 pub(super) fn wanted(run: &Run, intent: &Intent, view: &PodView, aim: &Aim) -> ContainerResources {
     let one = |(name, baseline): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
@@ -56,12 +55,12 @@ pub(super) fn wanted(run: &Run, intent: &Intent, view: &PodView, aim: &Aim) -> C
             Aim::Nothing => now,
             Aim::Target => now.overlaid(baseline).overlaid(&target()),
             Aim::Baseline => now.overlaid(baseline),
-            // A resize that the kubelet has taken up is given whole, also while status does not show all of it.
+            // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
             Aim::Now | Aim::AsItIs(_) if resize::is_taken_up(view) => now,
             Aim::Now | Aim::AsItIs(_) => {
                 let mut given = container.map(resize::given).unwrap_or_default();
                 for key in Key::ALL {
-                    // A value that nobody has asked for is the kubelet's way to say the one in the spec.
+                    // An unknown value is the kubelet's rounding of the spec value.
                     if !is_known(run, (name, baseline), key, given.get(key)) {
                         given.set(key, now.get(key));
                     }
@@ -74,7 +73,7 @@ pub(super) fn wanted(run: &Run, intent: &Intent, view: &PodView, aim: &Aim) -> C
     intent.baseline.iter().map(one).collect()
 }
 
-/// The keys to patch so that a pod asks for what it shall have.
+/// The keys to patch so that the spec matches the desired resources.
 pub(super) fn changes(run: &Run, intent: &Intent, view: &PodView, aim: &Aim) -> ContainerResources {
     let one = |(name, block): (String, Resources)| {
         let now = view.containers.get(name.as_str())?.desired;
@@ -83,7 +82,7 @@ pub(super) fn changes(run: &Run, intent: &Intent, view: &PodView, aim: &Aim) -> 
     wanted(run, intent, view, aim).into_iter().filter_map(one).collect()
 }
 
-/// Keys of the spec that a restore cannot take away again, as words; empty when the spec is the baseline.
+/// Describes the added keys that a restore cannot remove; empty if there are none.
 pub(super) fn leftovers(baseline: &Arc<ContainerResources>, view: &PodView) -> Vec<String> {
     let mut out = Vec::new();
     for (name, block) in &**baseline {
@@ -97,13 +96,13 @@ pub(super) fn leftovers(baseline: &Arc<ContainerResources>, view: &PodView) -> V
     out
 }
 
-/// Whether bringing this pod from its baseline to its target (or back) restarts one of its containers.
+/// Whether resizing between the baseline and the target restarts a container.
 pub(super) fn restart_bound(run: &Run, intent: &Intent, view: &PodView) -> bool {
     restarting(run, intent, view).next().is_some()
 }
 
-/// One restart where the container's `resizePolicy` answers the change with a restart, and one for each superseded run whose
-/// change may still be carried out.
+/// The restarts that `resizePolicy` explains: one for this run, and one for each superseded run whose resize may still
+/// be applied.
 pub(super) fn expected_restarts(run: &Run, intent: &Intent, view: &PodView) -> Restarts {
     let mut expected = Restarts::new();
     for name in restarting(run, intent, view) {
@@ -112,7 +111,7 @@ pub(super) fn expected_restarts(run: &Run, intent: &Intent, view: &PodView) -> R
     expected
 }
 
-/// The containers that restart, each once for each run whose change restarts it.
+/// The containers that restart, once per run that restarts them.
 fn restarting<'a>(run: &'a Run, intent: &'a Intent, view: &'a PodView) -> impl Iterator<Item = &'a str> {
     let changes = std::iter::once(&run.started.target).chain(&run.former).flatten();
     let restarts = move |(name, block): &(&String, &Resources)| {

@@ -1,4 +1,4 @@
-//! What a run waits for, told from the stands of its pods. Each wait ends when the comparison that decides says so.
+//! Derivation of a run's current wait from its stage and pod states. For reporting only: it enforces no deadline.
 
 use jiff::Timestamp;
 
@@ -40,14 +40,14 @@ pub(super) fn waiting(rollout: &Rollout, observation: &Observation<'_>, held: &H
     let slowest = || slowest(rollout, observation, held);
     match &rollout.run.stage {
         Stage::Pausing { since, .. } => {
-            // What passed while nothing could be seen does not count.
+            // Disconnected time does not count.
             let end = if rollout.stage.0 == *since {
                 observation.wall(rollout.stage.1 + policy.pause)
             } else {
                 after(*since, policy.pause)
             };
             let pause = || Some(WaitingOn { reason: WaitReason::Pause, since: *since, until: Some(end) });
-            // A pause that is over lasts until every pod of the step is ready again.
+            // An expired pause lasts until every pod of the step is ready again.
             let over = end <= observation.now;
             over.then(slowest).flatten().or_else(pause)
         }
@@ -82,7 +82,7 @@ fn template(rollout: &Rollout, since: Timestamp) -> WaitingOn {
     }
 }
 
-/// What the most urgent pod waits for.
+/// The wait of the most urgent pod.
 fn slowest(rollout: &Rollout, observation: &Observation<'_>, held: &HeldBack) -> Option<WaitingOn> {
     let (_, since, uid) = rollout.sum.slowest.as_ref()?;
     let (pod, name) = (rollout.pods.get(uid)?, rollout.run.intents.get(uid)?.name.clone());
@@ -114,7 +114,7 @@ fn slowest(rollout: &Rollout, observation: &Observation<'_>, held: &HeldBack) ->
     })
 }
 
-/// Patches whose answers were lost: until the API server has surely forgotten them, a pod may still be changed.
+/// The wait for patches with lost responses, which the API server may still apply.
 fn answers(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
     let lands = rollout.pods.values().filter_map(|pod| pod.lands);
     let reason = WaitReason::Answers { pods: lands.clone().count() };
@@ -126,7 +126,7 @@ fn answers(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn
     })
 }
 
-/// What the step waits for when no pod that stays is in its way.
+/// The wait for evictions and replacement pods.
 fn evictions(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
     let waited = replace::waited(&rollout.run, &rollout.pods, observation)?;
     let pod = rollout.run.intents.get(waited.uid)?.name.clone();
@@ -138,7 +138,7 @@ fn evictions(rollout: &Rollout, observation: &Observation<'_>) -> Option<Waiting
     Some(WaitingOn { reason, since: observation.wall(waited.since), until })
 }
 
-/// Pods that came during the run and are starting.
+/// The wait for pods that were created during the run and are still starting.
 fn newcomers(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
     let starting = rollout.pods.iter().filter(|(_, pod)| pod.stand == Stand::Barred { soon: true });
     let (uid, pod): (_, &Pod) = starting.max_by_key(|(_, pod)| pod.since)?;

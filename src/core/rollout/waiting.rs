@@ -1,4 +1,4 @@
-//! Why nothing is being done: each way of waiting, since when, and what would end it.
+//! Wait reasons, with their messages and end conditions.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,29 +9,29 @@ use serde::Serialize;
 use crate::core::node_words::brief;
 use crate::core::policy::duration_text;
 
-/// What a run waits for.
+/// A run's current wait.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WaitingOn {
     #[serde(flatten)]
     pub reason: WaitReason,
     pub since: Timestamp,
-    /// When the wait ends by itself, one way or the other.
+    /// The deadline of the wait, if it has one.
     pub until: Option<Timestamp>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "reason", rename_all_fields = "camelCase")]
 pub enum WaitReason {
-    /// Pods are being resized; `pod` is the one that is on its way the longest.
+    /// Pods are being resized; `pod` has been in flight the longest.
     Resizing { pods: usize, pod: Box<str>, state: &'static str, message: String },
-    /// The kubelet has put the resize off until there is room on the node.
+    /// The kubelet deferred the resize until the node has capacity.
     Deferred { pods: usize, pod: Box<str>, message: String },
     /// At target and not ready.
     Readiness { pods: usize, pod: Box<str> },
-    /// They have more CPU for their start, which somebody takes back.
+    /// Pods have a startup CPU boost that another controller will revert.
     Boosted { pods: usize, pod: Box<str> },
-    /// At target and ready, and not for `--min-ready` yet.
+    /// At target and ready, but not yet for `--min-ready`.
     StayingReady {
         pods: usize,
         #[serde(with = "duration_text")]
@@ -39,22 +39,21 @@ pub enum WaitReason {
     },
     /// The pause after a step.
     Pause,
-    /// Pods have to be at target, ready and without a restart for the whole window of the analysis; `pod` is the one
-    /// that is so the shortest.
+    /// Pods must be at target, ready and without restarts for the whole analysis window. `pod` is the last to settle.
     Settling { pod: Box<str> },
-    /// The metrics server has been asked.
+    /// A Prometheus query is in flight.
     Metrics,
-    /// The evaluator failed once; it has to fail again in a window that does not overlap the first.
+    /// The evaluator failed once. The failure must repeat in a non-overlapping window.
     SecondLook { evaluator: String },
-    /// The last look could not tell; it is repeated.
+    /// The last measurement was inconclusive and will be repeated.
     AnotherLook { evaluator: String, message: String },
-    /// The metrics server could not be asked; it is tried again.
+    /// A Prometheus query failed and will be retried.
     MetricsAgain { errors: u32, message: String },
-    /// A pod restarts when it is resized, and no more may be away at the same time.
+    /// The resize restarts a pod, and `--max-unavailable` is reached.
     Unavailable { max_unavailable: usize },
-    /// Pods leave because they cannot have the values where they run; `pod` is one of them.
+    /// Pods that do not fit on their nodes are being evicted; `pod` is one of them.
     Evicting { pods: usize, pod: Box<str> },
-    /// A pod has left, and its successor is not ready.
+    /// The replacement of this evicted pod is not ready.
     Successor { pod: Box<str> },
     /// The trial pod or the replacement pod of the startup check is starting.
     Startup { pod: Box<str> },
@@ -62,30 +61,30 @@ pub enum WaitReason {
     TrialDeletion { pod: Box<str> },
     /// The startup check has evicted this pod, and no new pod exists yet.
     Replacement { pod: Box<str> },
-    /// A `PodDisruptionBudget` allows no pod to be away.
+    /// A `PodDisruptionBudget` allows no disruption.
     Budget { name: String },
-    /// The workload has no pod at the moment that the run may resize.
+    /// The workload currently has no eligible pod.
     NoPods,
-    /// The policies that keep the values are being written, and have to be seen to act.
+    /// The persistence policies are being installed and verified.
     Persistence,
-    /// The template is being changed while the workload is held.
+    /// The pod template is being updated while pod replacement is paused.
     Template,
-    /// The workload is held, and somebody else brings its manifest.
+    /// Pod replacement is paused until an external deploy applies the manifest.
     Delivery,
-    /// Pods are on their way back to their baselines.
+    /// Pods are being restored to their baselines.
     Restoring { pods: usize, pod: Box<str>, state: &'static str, message: String },
-    /// Nothing has begun: another operator holds the workload and may have died.
+    /// The run has not started: another process holds the lease and may have died.
     Holder { workload: String, holder: String },
-    /// The process that worked on the run has stopped, and nobody has taken the run up.
+    /// The run's process has stopped, and none has resumed it.
     Operator,
-    /// The API server does not answer.
+    /// The API server is unreachable.
     Cluster { message: String },
-    /// Requests that were sent have not been answered yet.
+    /// Patch requests are still in flight.
     Answers { pods: usize },
 }
 
 impl WaitReason {
-    /// Whether `until` is the latest end and no forecast: most waits end sooner, and fail then.
+    /// Whether `until` is a timeout rather than the expected end.
     pub const fn has_limit(&self) -> bool {
         matches!(
             self,
@@ -103,7 +102,7 @@ impl WaitReason {
         )
     }
 
-    /// What would end the wait, as the rest of the sentence "… until".
+    /// The end condition, phrased to follow "until".
     pub fn ends_when(&self) -> &'static str {
         match self {
             Self::Resizing { .. } => "pod status shows the new values, or --resize-timeout ends it",
@@ -187,12 +186,12 @@ impl fmt::Display for WaitReason {
     }
 }
 
-/// After the name of one of them.
+/// The suffix after one pod's name: ` and 2 more`.
 fn others(pods: usize) -> String {
     if pods > 1 { format!(" and {} more", pods - 1) } else { String::new() }
 }
 
-/// The state where it says more than that something is waited for, and the kubelet's words.
+/// The state, unless it is Pending or InProgress, and the kubelet's message.
 fn doing(state: &str, message: &str) -> String {
     match (state, message) {
         ("Pending" | "InProgress", message) => tail(&brief(message)),
