@@ -1,4 +1,4 @@
-//! `rollout --follow`: looks at the source while a run is in flight, and has the run give way to what is new there.
+//! `rollout --follow`: polls the recommendation source during a run, and supersedes the run when it changes.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::core::rollout::observation::Command;
 use crate::engine::before::Depth;
 use crate::error::{CommandError, CommandResult};
 
-/// How often the source is read. A recommender writes once a minute at most.
+/// The polling interval. Recommenders write at most once a minute.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// What was found to be newer than what is being rolled out.
+/// A recommendation that is newer than the one being rolled out.
 type Newer = Mutex<Option<Decided>>;
 
-/// What cannot change, or cannot be read twice, cannot be followed.
+/// Rejects sources that cannot change or cannot be read twice.
 pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
     let source = &args.wanted.source;
     if !source.set.is_empty() || source.filename.iter().any(|file| file == "-") {
@@ -31,7 +31,7 @@ pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandR
     Ok(())
 }
 
-/// Comes back when the source wants something else and the run was told to stop for it.
+/// Returns once the source has changed and the run has been told to stop.
 async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer: &Newer, run: Running) {
     let mut said = String::new();
     loop {
@@ -45,7 +45,7 @@ async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer:
                 run.send(Command::Supersede { by: session.holder.operator.clone() });
                 return;
             }
-            // Half written, or gone for a moment: the run goes on with what it has.
+            // The source may be half written or briefly missing, so the run continues.
             Err(error) => {
                 let text = format!("cannot follow the recommendation: {:#}", error.error);
                 if text != said {
@@ -57,7 +57,7 @@ async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer:
     }
 }
 
-/// The recommendation of the same workload, if it is another one that may be tried.
+/// The workload's recommendation, if it has changed and passes preflight.
 async fn look(args: &RolloutArgs, session: &Session, current: &Decided) -> CommandResult<Option<Decided>> {
     // No prompt may interrupt the run.
     let mut args = RolloutArgs { yes: true, ..args.clone() };
@@ -66,7 +66,7 @@ async fn look(args: &RolloutArgs, session: &Session, current: &Decided) -> Comma
     let workload = &current.recommendation.workload;
     let next = all.into_iter().find(|one| one.recommendation.workload == *workload);
     let Some(next) = next.filter(|next| next.recommendation != current.recommendation) else { return Ok(None) };
-    // What would be refused is no reason to stop a run that is well.
+    // Do not stop a healthy run for a recommendation that would be rejected.
     let facts = session.before().ask(&next, Depth::Run).await?;
     match facts.objections(&next).into_iter().next() {
         Some(first) => Err(first.into()),

@@ -1,4 +1,4 @@
-//! `kubectl kapr history`: the runs of a workload, and everything that is kept of one.
+//! `kubectl kapr history`: the runs of a workload, or the details of one run.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,15 +22,15 @@ use crate::render::history_view;
 use crate::render::status_list::Listed;
 use crate::store::{Store, Subject, Version};
 
-/// Show the runs of a workload: what changed, who, when, why, and how they ended
+/// Show the runs of a workload: what changed, who ran it, when, why, and the outcome
 ///
-/// The last ten finished runs are kept. With --run: the values before and after, the steps with their times, and the
-/// evidence of a failure. Without a workload: the runs of all of the namespace, the newest first. Changes no pod.
+/// The last ten finished runs are retained. With --run, shows the old and new values, the step timings and the evidence
+/// for a failure. Without a workload, lists all runs in the namespace, newest first. Changes no pod.
 #[derive(Args, Clone, Debug)]
 pub struct HistoryArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,
-    /// Everything that is kept of this run
+    /// Show the details of this run
     #[arg(long, value_name = "N")]
     pub run: Option<u32>,
     #[command(flatten)]
@@ -71,7 +71,7 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     show(session, || history_view::json(session.connection.context.as_deref(), &reference, &chapters, &record), table)
 }
 
-/// Every run of the namespace. A record that cannot be read hides no other.
+/// Lists every run in the namespace. An unreadable record only causes a warning.
 async fn of_all(session: &Session) -> CommandResult {
     let (now, mut records, mut all) = (session.clock.now(), BTreeMap::new(), Vec::new());
     for Listed { workload, record, operator, .. } in listed(session, false).await? {
@@ -96,13 +96,13 @@ async fn of_all(session: &Session) -> CommandResult {
     show(session, || history_view::json_of_all(context, &all, &records), table)
 }
 
-/// What is kept of a workload, whether it is still there or not.
+/// The record and lease holder of a workload, which may have been deleted.
 pub struct Kept {
     pub record: Record,
     pub operator: Operator,
 }
 
-/// Reads the record. One that a deleted workload left behind is told to be such; none at all is a refusal.
+/// Reads the record, with a notice if its workload was deleted. Fails if neither exists.
 pub async fn kept(session: &Session, reference: &WorkloadRef) -> CommandResult<Kept> {
     let Some(workload) = session.find(reference).await? else {
         let records = session.store.list(Some(&reference.namespace)).await?;

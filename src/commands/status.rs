@@ -1,4 +1,4 @@
-//! `kubectl kapr status`: who holds a workload, where its run stands, what its pods have; or a row for each record.
+//! `kubectl kapr status`: the lease holder, run and pod resources of a workload, or a list of all records.
 
 use clap::Args;
 use futures::future::join_all;
@@ -22,19 +22,19 @@ use crate::render::status_list::{self, Listed};
 use crate::render::status_view::{self, StatusView};
 use crate::store::{KubeStore, Store};
 
-/// Show where the run of a workload stands, and what its pods have
+/// Show the status of a workload's run and the resources of its pods
 ///
-/// For each pod: its state in the run, and the values that the template gives, the spec asks for, the kubelet has
-/// granted and the runtime has. Without a workload: a row for each record of the namespace. Changes no pod.
+/// Lists each pod's state in the run and its template, spec, allocated and actual resources. Without a workload, lists
+/// every record in the namespace. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::examples::STATUS)]
 pub struct StatusArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,
-    /// Go on showing changes until the run is over
+    /// Watch for changes until the run ends
     #[arg(short, long)]
     pub watch: bool,
-    /// The records of all namespaces
+    /// List records across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     print_status(session, &status)
 }
 
-/// What reads without holding.
+/// The read-only status client.
 pub fn reader(session: &Session) -> Reader<'_, crate::cluster::KubeCluster, KubeStore> {
     Reader {
         cluster: &session.cluster,
@@ -76,7 +76,7 @@ pub fn reader(session: &Session) -> Reader<'_, crate::cluster::KubeCluster, Kube
     }
 }
 
-/// The refusal that names the workload.
+/// The not-found error for the workload.
 pub async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
     match session.workload(reference).await {
         Err(error) => error,
@@ -84,7 +84,7 @@ pub async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandErr
     }
 }
 
-/// The status in the format that was asked for.
+/// Prints the status in the requested format.
 fn print_status(session: &Session, status: &Status) -> CommandResult {
     let view = StatusView { context: session.connection.context.as_deref(), status, now: session.clock.now() };
     let text = |wide, columns| match session.output.output {
@@ -98,7 +98,7 @@ fn name_line(workload: &WorkloadRef) -> String {
     format!("{}\n", full_name(workload))
 }
 
-/// The records of one cluster, or of several in one table.
+/// Lists the records of one or more clusters in one table.
 pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
     let first = &sessions[0];
     formats::expect(&first.output.output, "status")?;
@@ -131,13 +131,12 @@ pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
     Ok(exit)
 }
 
-/// What is said where there is nothing to list.
+/// The message for an empty list.
 pub fn none_recorded(session: &Session, all: bool) -> String {
     let place = if all { String::new() } else { format!(" in namespace {:?}", session.connection.namespace) };
     format!("no runs are recorded{place}")
 }
 
-/// The table of the records that are given.
 pub fn table(session: &Session, listed: &[Listed], all: bool) -> String {
     let wide = session.output.output.name() == "wide";
     status_list::table(listed, all, wide, columns(), session.clock.now())

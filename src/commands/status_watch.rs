@@ -1,4 +1,4 @@
-//! `kubectl kapr status -w`: the changes of a run that somebody else drives, shown by the readers of a run's own events.
+//! `kubectl kapr status -w`: watches a run that another process drives, using the same reporters as `rollout`.
 
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
@@ -30,7 +30,7 @@ const LIST_EVERY: Duration = Duration::from_secs(2);
 
 type KubeReader<'a> = Reader<'a, crate::cluster::KubeCluster, KubeStore>;
 
-/// Follows one workload until its run is over.
+/// Watches one workload until its run ends.
 pub async fn one(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     match session.output.output {
         OutputFormat::Json | OutputFormat::Yaml => documents(session, reader, workload).await,
@@ -47,7 +47,7 @@ async fn documents(session: &Session, reader: &KubeReader<'_>, workload: Workloa
     let mut show = |status: &Status, now: Timestamp, _: Option<&WorkloadView>| {
         let view = StatusView { context, status, now };
         let mut compared = status_json::json(&view);
-        // A renewed lease is no change.
+        // A lease renewal is not a change.
         compared.fields["holder"]["renewedAt"] = Value::Null;
         let compared = Sha256::digest(compared.line());
         if told.replace(compared) != Some(compared) {
@@ -64,7 +64,7 @@ async fn documents(session: &Session, reader: &KubeReader<'_>, workload: Workloa
     failed.map_or(Ok(ended), Err)
 }
 
-/// The same view that the operator of the run has.
+/// Shows the same view as the process that drives the run.
 async fn events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     let screen = screen(session);
     let mut scenery = Scenery {
@@ -97,7 +97,7 @@ async fn events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadVi
     Ok(exit)
 }
 
-/// A live view where stdout is a terminal; otherwise each change is a line of the result.
+/// A live view if stdout is a terminal; otherwise one line per change on stdout.
 fn screen(session: &Session) -> Screen {
     let mut mode = session.mode();
     let mut streams = Streams { stdout: Box::new(std::io::stdout()), watching: true, ..session.streams() };
@@ -108,7 +108,7 @@ fn screen(session: &Session) -> Screen {
     Screen::new(reporter(mode, streams), session.clock)
 }
 
-/// Watching ends with Ctrl-C; nothing has to be put right.
+/// Watches until Ctrl-C. No cleanup is needed.
 async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine::EngineError>>) -> CommandResult {
     tokio::select! {
         ended = watching => ended.map(|()| Exit::Done).map_err(Into::into),
@@ -116,7 +116,7 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
     }
 }
 
-/// The records of a namespace or of all: first all of them, then those that changed.
+/// Lists the records of one or all namespaces, then prints each one that changes.
 pub async fn all(session: &Session, all: bool) -> CommandResult {
     let mut told = std::collections::BTreeMap::new();
     let (mut first, mut waits) = (true, false);

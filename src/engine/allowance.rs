@@ -1,4 +1,4 @@
-//! What the `PodDisruptionBudget`s allow, as far as that is still true. It is read when a pod waits for it.
+//! A short-lived cache of the `PodDisruptionBudget`s' `disruptionsAllowed`, refreshed when a restart waits for it.
 
 use std::time::Duration;
 
@@ -6,21 +6,21 @@ use tokio::time::Instant;
 
 use crate::core::rollout::observation::Budget;
 
-/// An answer that is older says nothing about this moment.
+/// How long a cached value is valid.
 const TRUE_FOR: Duration = Duration::from_secs(2);
 
-/// How long the controller of the budgets may take to count a pod that went away.
+/// How long the disruption controller may take to count an unavailable pod.
 const SETTLES: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Allowance {
     known: Budget,
-    /// When it was asked for.
+    /// When the cached value was requested.
     at: Instant,
-    /// Pods that went away, or were about to.
+    /// The times of recent and imminent disruptions.
     falls: Vec<Instant>,
     asking: bool,
-    /// Not before that, after a question that failed.
+    /// The earliest retry after a failed read.
     again: Instant,
 }
 
@@ -30,20 +30,20 @@ impl Allowance {
         Self { known: Budget::Unknown, at: now, falls: Vec::new(), asking: false, again: now }
     }
 
-    /// So many pods went away, or are about to.
+    /// Records that these pods became unavailable, or are about to.
     pub(super) fn shake(&mut self, pods: usize) {
         self.falls.retain(|fall| fall.elapsed() < SETTLES + TRUE_FOR);
         self.falls.extend(std::iter::repeat_n(Instant::now(), pods));
     }
 
-    /// Whether to ask now.
+    /// Whether to start a read now. If so, it counts as in flight.
     pub(super) fn asks(&mut self) -> bool {
         let asks = !self.asking && Instant::now() >= self.again && !self.is_true();
         self.asking |= asks;
         asks
     }
 
-    /// `None`: it could not be read.
+    /// Stores the result of a read; `None` if it failed.
     pub(super) fn note(&mut self, asked: Instant, budget: Option<Budget>) {
         self.asking = false;
         match budget {
@@ -59,7 +59,7 @@ impl Allowance {
     pub(super) fn now(&self) -> Budget {
         match &self.known {
             Budget::Limited { name, allowed } => {
-                // The controller may not have counted them when it was asked.
+                // The controller may not have counted these disruptions at the time of the read.
                 let uncounted = self.falls.iter().filter(|fall| **fall + SETTLES > self.at).count();
                 let allowed = if self.is_true() { allowed.saturating_sub(uncounted) } else { 0 };
                 Budget::Limited { name: name.clone(), allowed }
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_goes_away_is_taken_off_until_the_controller_has_counted() {
+    async fn disruptions_are_subtracted_until_the_controller_counts_them() {
         let mut allowance = Allowance::new();
         assert!(allowance.asks() && !allowance.asks());
         allowance.note(Instant::now(), Some(limited(2)));
@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(allowance.now(), limited(1));
         later(1).await;
         allowance.note(Instant::now(), Some(limited(2)));
-        assert_eq!(allowance.now(), limited(1), "asked too soon");
+        assert_eq!(allowance.now(), limited(1), "read before the controller caught up");
         later(2).await;
         assert_eq!((allowance.now(), allowance.asks()), (limited(0), true));
         allowance.note(Instant::now(), Some(limited(1)));
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_is_true_for_a_moment() {
+    async fn a_cached_value_expires() {
         let mut allowance = Allowance::new();
         allowance.note(Instant::now(), Some(Budget::Unlimited));
         allowance.shake(1);
@@ -108,6 +108,6 @@ mod tests {
         later(2).await;
         assert_eq!((allowance.now(), allowance.asks()), (Budget::Unknown, true));
         allowance.note(Instant::now(), None);
-        assert!(!allowance.asks(), "not at once again");
+        assert!(!allowance.asks(), "a failed read is not retried immediately");
     }
 }

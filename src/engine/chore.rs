@@ -1,10 +1,10 @@
-//! Work that comes back: when it is due, and that it is not begun twice.
+//! Scheduling of a periodic background request.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Something that is done beside the loop every now and then, never twice at once.
+/// A periodic task that never runs concurrently with itself.
 #[derive(Debug)]
 pub(super) struct Chore {
     pub due: Instant,
@@ -16,7 +16,7 @@ impl Chore {
         Self { due, busy: false }
     }
 
-    /// Whether to begin now.
+    /// Whether to start now. If so, the task counts as running.
     pub(super) fn begins(&mut self, now: Instant) -> bool {
         let begins = !self.busy && now >= self.due;
         self.busy |= begins;

@@ -1,4 +1,4 @@
-//! Pods of others that the scheduler sends away to make room for those of a run.
+//! Tracking of the pods that the scheduler preempts for a run's resizes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,14 +9,14 @@ use crate::cluster::Cluster;
 use crate::core::pod::PodUid;
 use crate::core::rollout::Rollout;
 
-/// Nobody waits longer for the last count.
+/// Timeout for the final count.
 const COUNTING: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(super) struct Displaced {
-    /// They left before this process resized anything; `None`: that could not be read yet.
+    /// Pods preempted before this process resized anything; `None` until that has been read.
     before: Option<BTreeSet<PodUid>>,
-    /// Earlier events are of other runs.
+    /// Earlier events belong to other runs.
     pub since: Timestamp,
     /// The pods that the run has resized.
     pub by: Vec<PodUid>,
@@ -24,7 +24,7 @@ pub(super) struct Displaced {
 }
 
 impl Displaced {
-    /// Where they may leave, those who left for an earlier process of the run are counted, too.
+    /// If preemption is allowed, pods preempted for an earlier process of the same run are counted too.
     pub(super) async fn begin(cluster: &impl Cluster, rollout: &Rollout, all: &[PodUid]) -> Self {
         let by = rollout.run.intents.keys().cloned().collect();
         let begun = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
@@ -49,7 +49,7 @@ impl Displaced {
         pods
     }
 
-    /// Those as well who have left since the last question.
+    /// Refreshes the list and returns it.
     pub(super) async fn count(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
         let asked = cluster.preempted(namespace, &self.by, self.since);
         if !self.by.is_empty()

@@ -1,7 +1,7 @@
-//! The loop: observe, step, record the intent, perform, observe.
+//! The reconcile loop: observe, reconcile, write the record, perform the effects.
 //!
-//! One task. Requests run beside the loop as futures and come back as inputs; only the record is waited for, because
-//! nothing may be done before it is written.
+//! It is a single task. Requests run concurrently as futures and return as inputs. Only record writes are awaited,
+//! because no effect may precede its entry.
 
 mod hear;
 mod perform;
@@ -44,55 +44,54 @@ use crate::core::time::elapsed;
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::store::{Store, StoreError, Stored, Version};
 
-/// How often the loop looks although nothing was heard: timeouts are judged on looks.
+/// Maximum interval between reconciles, which is where timeouts are evaluated.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// So many answers end the rest, and so does the last one: a fast server must not run out of patches.
+/// This many responses, or the last pending one, end the debounce early, to keep a fast server busy.
 const ENOUGH_ANSWERS: usize = 25;
 
-/// After a pause like this between two looks the process stood still (SIGSTOP, a sleeping machine) or waited for an answer
-/// to a write: what it knows of the pods is that old, and time alone must not fail them.
+/// A longer gap between reconciles means that the process was suspended (SIGSTOP, system sleep) or blocked on a write.
+/// The pod cache is then stale and must not be used to time pods out.
 const STOOD_STILL: Duration = Duration::from_secs(5);
 
-/// A list that takes longer is told of.
+/// A relist that takes longer is reported as a wait.
 const LISTS_WITHIN: Duration = Duration::from_secs(2);
 
-/// How far a time that was told may be off.
+/// A wait is not reported again if its times moved by less than this.
 const TOLD_WITHIN: Duration = Duration::from_secs(3);
 
-/// How often the workload is read again; sooner when pods of an unknown owner appear.
+/// The workload's polling interval. A pod with an unknown owner triggers an earlier read.
 const WORKLOAD_EVERY: Duration = Duration::from_secs(10);
 
-/// How often the record is read for wishes of other operators.
+/// How often the record is polled for supersede requests.
 const RECORD_EVERY: Duration = Duration::from_secs(5);
 
-/// Makes pods leave beside the run. Whether they have left is seen in the pods.
+/// Evicts pods in the background. Completion is observed through the pod watch.
 pub trait Evicts: Send + Sync {
     fn begin(&self, target: Target);
 
-    /// Takes back what has not happened yet. May be said again and again.
+    /// Cancels pending evictions. Idempotent.
     fn withdraw(&self);
 }
 
-/// Something that came back.
+/// The result of a background request.
 enum Input {
     Resized(PodUid, ResizeAnswer, Option<PodView>),
-    /// After a lost answer: the pod as it is now, before anything is sent again.
+    /// The pod, read again after a lost response and before any retry.
     ReadAgain(PodUid, String, Result<Option<PodView>, ClusterError>),
     Renewed(Hold, Renewed),
-    /// With the pods that had to leave for the run, where that could be read.
+    /// The workload and, if readable, the pods preempted for the run.
     Workload(Box<Result<Option<WorkloadView>, ClusterError>>, Option<BTreeMap<PodUid, String>>),
-    /// With the moment in which it was asked for; `None`: it could not be read.
+    /// The request time and the result; `None` if the read failed.
     Budget(Instant, Option<Budget>),
-    /// One round of questions to the metrics server.
+    /// The results of one batch of Prometheus queries.
     Measured(Vec<Measured>),
-    /// What came of the order to keep the values.
+    /// The result of a persistence or adoption request.
     Kept(Kept),
     Startup(trial::Response),
-    /// Whether the API server answers; what it says does not matter.
+    /// The result of an API server health probe.
     Pulse(Result<(), StoreError>),
-    /// With the version that was current when it was asked for.
-    /// `None`: it is still at that version.
+    /// The record version at request time, and the record; `None` if unchanged.
     Record(Version, Box<Result<Option<Stored>, StoreError>>),
 }
 
@@ -110,39 +109,40 @@ struct Loop<'a, C, S> {
     startup: Option<trial::Response>,
     command: Option<Command>,
     allowance: Allowance,
-    /// `None`: the scheduler ends nobody for a resize here, or it was not asked yet.
+    /// `None` if resizes cannot preempt in this cluster, or before the first read.
     displaced: Option<Displaced>,
     hold: Hold,
     renewal: Chore,
-    /// The last renewal was not answered: since when, and why. The watch may be fine all the same.
+    /// The last lease renewal failed: since when, and why. The watch may still be healthy.
     unanswered: Option<Silence>,
-    /// Since when the lease may have run out.
+    /// Since when the lease may have expired.
     unsafe_hold: Option<Silence>,
     pulse: Pulse,
-    /// When the last look began, on both clocks and in the cluster's time.
+    /// The start of the last reconcile, in local and in cluster time.
     looked: (Moment, Timestamp),
-    /// Until then the pods are being listed anew, which is not worth a word.
+    /// Until then, a relist in progress is not reported.
     listing_until: Option<Instant>,
     workload: Chore,
     record: Chore,
     deadline: Option<Instant>,
     wake_at: Option<Instant>,
     rest: Rest,
-    /// What limits are measured in.
+    /// The clock for timeouts.
     time: SeenTime,
-    /// The record is not there any more, and nobody has looked yet whether its workload is.
+    /// The record was deleted, and its workload has not been checked yet.
     record_missing: bool,
-    /// The record went with its workload: nothing is written or patched any more, the pods are watched to their end.
+    /// The record was deleted with its workload. Nothing more is written or patched; the pods are watched until they
+    /// are gone.
     record_gone: bool,
-    /// The namespace is being deleted: the workload will be gone too.
+    /// The namespace is terminating, so the workload will be deleted too.
     namespace_ends: bool,
-    /// This process may not go on, and may not write either.
+    /// This process must stop without writing.
     stop: Option<Stop>,
     waiting: Option<WaitingOn>,
 }
 
-/// Drives a run until it ends or this process has to stop. The hold comes back to be released. `listing`: the pods
-/// as they were just now.
+/// Reconciles a run until it ends or this process must stop. Returns the lease for the caller to release. `listing` is
+/// a fresh pod list.
 pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
     by: &Operator<'_, C, S>,
     intention: Intention<'_, E>,
@@ -173,7 +173,7 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
             state.restore(journal, Vec::new(), report).await?;
         }
         let (command, answers) = (state.command.take(), std::mem::take(&mut state.answers));
-        // Whoever cannot see hears no news: it is told when that is over.
+        // While disconnected, changes and results stay queued.
         let sees = state.silence().is_none();
         let changed = if sees { state.sighting.take_changed() } else { None };
         let (measured, kept) = if sees { (state.measured.take(), state.kept.take()) } else { (None, None) };
@@ -187,7 +187,7 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
         if let Some(traffic) = by.traffic {
             traffic.note(&state.reference, rollout.flying());
         }
-        // An eviction that goes on would delete a pod that was restored.
+        // A pending eviction would delete a restored pod.
         if let Some(evicts) = by.evicts.filter(|_| rollout.run.is_rolling_back()) {
             evicts.withdraw();
         }
@@ -253,7 +253,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
         }
     }
 
-    /// Waits for the next thing to happen, then takes in everything else that is ready: one look for many changes.
+    /// Waits for the next input, then drains all ready ones, so that one reconcile handles many changes.
     async fn wait(&mut self, journal: &mut Journal) {
         self.ask(journal);
         let until = self.next_look();
@@ -313,7 +313,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
         }
         if self.workload.begins(now) {
             let reference = self.reference.clone();
-            // A watch that is shared may not have heard yet what this run has noticed.
+            // The shared cache may lag behind what this run has already observed.
             let has_news = self.sighting.new_stranger || self.record_gone;
             let growing = self.displaced.as_ref().filter(|displaced| !displaced.by.is_empty());
             let growing = growing.map(|displaced| (displaced.by.clone(), displaced.since));
@@ -340,7 +340,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
         }
     }
 
-    /// What the core is told. A hold that may have run out counts as blindness: nothing new is started.
+    /// The core's input. A possibly expired lease counts as a disconnection, so no new work starts.
     fn observation(&self, command: Option<Command>, answers: Vec<(PodUid, ResizeAnswer)>) -> Observation<'_> {
         Observation {
             now: self.by.clock.now(),
@@ -362,7 +362,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
 
     fn silence(&self) -> Option<&Silence> {
         let heard = self.sighting.blind.as_ref().or(self.pulse.silence.as_ref());
-        // Once the record went with its workload, there is nothing to hold.
+        // Once the record is deleted with its workload, the lease no longer matters.
         heard.or(self.unanswered.as_ref().or(self.unsafe_hold.as_ref()).filter(|_| !self.record_gone))
     }
 
@@ -383,12 +383,12 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
     }
 }
 
-/// Who it was stands in the record; this process may not even be able to read it.
+/// The new holder is in the record, which this process may be unable to read.
 fn lost_to_somebody() -> Stop {
     Stop::LostLock { holder: "another operator".to_owned(), became: None }
 }
 
-/// Whether a reader needs not to be told again. While nothing can be seen the end of a wait moves with the clock.
+/// Whether two waits are equal for reporting. Disconnected time shifts their wall-clock times slightly.
 fn is_same(one: Option<&WaitingOn>, two: Option<&WaitingOn>) -> bool {
     let (Some(one), Some(two)) = (one, two) else { return one == two };
     let near = |one: Timestamp, two: Timestamp| elapsed(one, two).max(elapsed(two, one)) < TOLD_WITHIN;

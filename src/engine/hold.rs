@@ -1,4 +1,4 @@
-//! Holding a workload: taking the lease, renewing it, giving it back.
+//! The workload lease: acquire, renew and release.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::core::lock::{Judgement, LEASE_DURATION, LeaseView, LeaseWatch, STOP_A
 use crate::core::workload::WorkloadRef;
 use crate::store::{Claim, Store, StoreError, Subject};
 
-/// Who this process is.
+/// The identity of this process.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Holder {
     /// `user@host`.
@@ -28,7 +28,7 @@ impl Holder {
     }
 }
 
-/// A lease that this process holds. A copy is renewed beside the loop and put back.
+/// A lease held by this process. A clone is renewed in the background and then replaces it.
 #[derive(Clone, Debug)]
 pub struct Hold {
     subject: Subject,
@@ -39,33 +39,32 @@ pub struct Hold {
 
 #[derive(Debug, thiserror::Error)]
 pub enum HoldError {
-    /// Seen to be alive.
+    /// The holder was observed to be alive.
     #[error("{workload} is held by {}{}", readable(holder), since.as_ref().map(|s| format!(" since {s}")).unwrap_or_default())]
     Held { workload: WorkloadRef, holder: String, since: Option<String> },
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// How long a lease is tried for that could be had and whose writes are not answered.
+/// How long to retry acquiring a free lease while its writes have unknown outcomes.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Between two tries to give a lease back that nobody answered.
+/// The delay between release attempts.
 const RELEASE_AGAIN: Duration = Duration::from_millis(500);
 
-/// How often a foreign lease is looked at.
+/// The polling interval for a lease held by another process.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Why the lease is not ours yet.
+/// What acquisition is waiting for.
 pub enum Waits<'a> {
-    /// Who holds it, and how long is left until it may be taken.
+    /// The current lease, and the time until it is stale.
     Holder(&'a LeaseView, Duration),
-    /// The API server does not answer.
+    /// The API server is unreachable.
     Server(&'a StoreError),
 }
 
-/// Takes the lease. Waits until a silent holder has been silent for its whole duration, and gives up as soon as the
-/// holder is seen to live. `waiting` is told what is waited for. `guess`: what it is likely to be,
-/// so that it is not read first.
+/// Acquires the lease. Waits for a held lease to go stale, and fails as soon as its holder renews it. `waiting` reports
+/// progress. `guess` is the lease's likely state, which saves the first read.
 pub async fn acquire(
     store: &impl Store,
     subject: &Subject,
@@ -88,9 +87,9 @@ pub async fn acquire(
                         let identity = holder.identity.clone();
                         return Ok(Hold { subject: subject.clone(), identity, version, renewed: before });
                     }
-                    // Somebody was faster, or our own write was made and its answer lost: look again.
+                    // Another process won, or our own write succeeded and its response was lost. Read again.
                     Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
-                    // It may be ours now: the next look says so.
+                    // The write may have succeeded; the next read will show it.
                     Err(error @ StoreError::Unknown { .. }) if start.elapsed() < PATIENCE => {
                         waiting(Waits::Server(&error));
                         watch = LeaseWatch::default();
@@ -119,17 +118,17 @@ pub async fn acquire(
     }
 }
 
-/// What came of a renewal.
+/// The result of a renewal.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Renewed {
     Yes,
-    /// Somebody else has it.
+    /// Another process holds the lease.
     Lost(String),
-    /// It may not be renewed, in the server's words: trying again does not help.
+    /// Forbidden or denied, with the server's message. Not retryable.
     Refused(String),
-    /// The workload goes with its namespace.
+    /// The namespace is terminating.
     NamespaceEnds,
-    /// Nobody knows; in words.
+    /// The outcome is unknown, with the error.
     Unknown(String),
 }
 
@@ -144,7 +143,7 @@ impl Renewed {
 }
 
 impl Hold {
-    /// Whether new work may be started: the last renewal is recent enough that nobody can have taken over.
+    /// Whether new work may start: the last renewal is recent enough to rule out a takeover.
     pub fn is_safe(&self) -> bool {
         self.renewed.elapsed() < STOP_AFTER
     }
@@ -153,7 +152,7 @@ impl Hold {
         self.renewed.instant + crate::core::lock::RENEW_EVERY
     }
 
-    /// Shows that this process is alive. `renewed` is the time before the call: an answer that took long counts less.
+    /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.
     pub async fn renew(&mut self, store: &impl Store) -> Renewed {
         let before = Moment::now();
         let version = match store.hold_lease(&self.subject, Claim::Renewed(&self.version), &self.identity).await {
@@ -169,12 +168,14 @@ impl Hold {
         }
     }
 
-    /// A conflict: an earlier renewal whose answer was lost, or another holder. The version of the lease if it is ours.
+    /// Resolves a conflict, caused by a renewal with a lost response or by another holder. Returns the version if the
+    /// lease is still ours.
     async fn look_who(&self, store: &impl Store) -> Result<String, Renewed> {
         match store.read_lease(&self.subject).await {
             Ok(Some(lease)) if lease.holder.as_deref() == Some(&self.identity) => Ok(lease.version),
             Ok(Some(lease)) => Err(Renewed::Lost(lease.holder.unwrap_or_else(|| "nobody".to_owned()))),
-            // Gone with its workload, or deleted by hand: nobody else holds it. With a namespace go the rights in it.
+            // Deleted with its workload or by hand, so it has no other holder. A 403 may mean that the namespace and
+            // its RBAC are being deleted.
             Ok(None) => match store.hold_lease(&self.subject, Claim::New, &self.identity).await {
                 Err(error @ StoreError::Forbidden { .. }) => Err(Renewed::Unknown(error.to_string())),
                 held => held.map_err(|error| Renewed::failed(&error)),
@@ -183,13 +184,13 @@ impl Hold {
         }
     }
 
-    /// Gives the lease back; what cannot be given back expires.
+    /// Releases the lease, best effort. Otherwise it expires.
     pub async fn release(self, store: &impl Store) {
         let _ = tokio::time::timeout(LEASE_DURATION / 10, self.give_back(store)).await;
     }
 
-    /// A renewal that nobody waits for any more may still reach the server and change the version: look again. What is
-    /// not answered is tried again: a lease that is not given back makes the next operator wait for its end.
+    /// Retries conflicts, since an abandoned renewal may still change the version, and unknown outcomes, since an
+    /// unreleased lease delays the next process.
     async fn give_back(mut self, store: &impl Store) {
         loop {
             match store.release_lease(&self.subject, &self.version).await {
@@ -217,7 +218,7 @@ mod tests {
     use crate::core::workload::WorkloadKind;
     use crate::store::{Stored, Version};
 
-    /// A lease and nothing else: who holds it, and its version.
+    /// A store with only a lease: its holder and version.
     #[derive(Default)]
     struct OneLease(Mutex<(Option<String>, u32)>);
 
@@ -286,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lease_that_a_forgotten_renewal_changed_is_given_back() {
+    async fn release_retries_after_an_abandoned_renewal() {
         let (store, hold, holder) = held().await;
         store.change(None, Some(&holder.identity)).unwrap();
         hold.release(&store).await;
@@ -294,7 +295,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lease_that_another_took_is_left_to_it() {
+    async fn release_leaves_a_lease_held_by_another_process() {
         let (store, hold, _) = held().await;
         store.change(None, Some("bob@laptop:1:2")).unwrap();
         hold.release(&store).await;

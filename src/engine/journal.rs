@@ -1,4 +1,4 @@
-//! The record as this process holds it: appends by compare-and-swap, tells a lost answer from a lost lock.
+//! The record writer: appends with compare-and-swap, and distinguishes a lost response from a lost lease.
 
 use std::time::Duration;
 
@@ -8,28 +8,28 @@ use crate::core::journal::{Append, Entry, Folded, Record, Stage};
 use crate::core::rollout::outcome::Ending;
 use crate::store::{Store, StoreError, Stored, Subject, Version};
 
-/// How long between two tries of a write that nobody answered.
+/// The delay before retrying a write with an unknown outcome.
 pub(super) const RETRY: Duration = Duration::from_secs(2);
 
-/// The record of one workload and the version this process has seen of it.
+/// A workload's record and the version that this process last saw.
 #[derive(Clone, Debug)]
 pub struct Journal {
     pub subject: Subject,
     pub record: Record,
-    /// What the next write builds on.
+    /// The precondition for the next write.
     pub version: Version,
     by: String,
-    /// What was taken out of the record with a write, in words, until somebody was told.
+    /// A pending warning that a write removed secrets from the record.
     removed: Option<String>,
 }
 
-/// What came of an append.
+/// The result of an append.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Appended {
     Done,
-    /// Somebody else wrote: this process does not hold the workload any more.
+    /// Another process wrote to the record, so this one no longer owns the workload.
     Lost,
-    /// The record is gone: it goes with its workload.
+    /// The record was deleted, usually with its workload.
     Vanished,
 }
 
@@ -40,12 +40,12 @@ impl Journal {
         Ok(Self::known(subject, stored, by))
     }
 
-    /// The record as it was read before. Somebody may have written since: the next write says so.
+    /// Uses an earlier read. If that is stale, the next write detects it.
     pub fn known(subject: Subject, Stored { record, version }: Stored, by: &str) -> Self {
         Self { subject, record, version, by: by.to_owned(), removed: None }
     }
 
-    /// Writes entries, once. When nothing is known of the outcome, the record is read again until it is.
+    /// Writes entries exactly once. An unknown outcome is retried until it is known.
     pub async fn append(
         &mut self,
         store: &impl Store,
@@ -58,10 +58,10 @@ impl Journal {
             Some(Entry::RunStarted(started)) => Some((started.run, started.supersedes)),
             _ => None,
         };
-        // What the next reader would refuse is not written.
+        // Never write what a reader would reject.
         self.record.clone().append(append.clone()).map_err(|error| self.unreadable(error.to_string()))?;
         loop {
-            // Decided for each try: what another operator allowed in between must not come back.
+            // Recomputed on each attempt, so that a concurrently removed denial is not restored.
             let fold = match starts_run {
                 Some((run, supersedes)) => self.fold(run, supersedes, at),
                 None => self.cleans(&append).then(|| self.record.kept()),
@@ -82,7 +82,7 @@ impl Journal {
             match tried {
                 Ok(Some(appended)) => return Ok(appended),
                 Ok(None) => {}
-                // The write may have been made: the same write again answers with a conflict then.
+                // If the write succeeded, the retry returns a conflict.
                 Err(error @ StoreError::Unknown { .. }) => {
                     trouble(&error);
                     tokio::time::sleep(RETRY).await;
@@ -92,8 +92,9 @@ impl Journal {
         }
     }
 
-    /// Whether this write replaces a record that holds secrets. An earlier version that works on a run takes a changed record
-    /// for another operator's: beside it only notes are left. Who writes in passing has nobody to tell.
+    /// Whether this write should rewrite the record to remove secrets. Not for bookkeeping during an active run,
+    /// because an older version would mistake the rewrite for a takeover. Not for incidental writes either, which
+    /// cannot show the warning.
     fn cleans(&self, append: &Append) -> bool {
         let is_note = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
         let in_passing = |entry: &Entry| matches!(entry, Entry::Wish { .. } | Entry::Persisted { .. });
@@ -113,13 +114,13 @@ impl Journal {
         }
     }
 
-    /// What a person has to know of the last writes, once.
+    /// Takes the pending warning about removed secrets.
     pub fn removed(&mut self) -> Option<String> {
         self.removed.take()
     }
 
-    /// What takes the place of the entries so far when a run starts. Of a run that has ended the summary stays; one that
-    /// is superseded still holds the baselines and stays whole, once, however many were superseded before it.
+    /// The compacted history that replaces the entries when a run starts. A finished run is summarized. A superseded
+    /// run holds the baselines and is stored whole, as one snapshot however many it superseded itself.
     fn fold(&self, run: u32, supersedes: Option<u32>, at: Timestamp) -> Option<Folded> {
         if matches!(self.version, Version::Absent) {
             return None;
@@ -130,7 +131,7 @@ impl Journal {
         }
     }
 
-    /// Writes the whole record again, from memory, after it was removed while its workload and our lease were there.
+    /// Rewrites the record from memory after it was deleted while the workload and the lease still exist.
     pub async fn write_again(
         &mut self,
         store: &impl Store,
@@ -147,7 +148,7 @@ impl Journal {
                 }
                 Err(StoreError::Conflict { .. }) => {
                     let stored = store.read(&self.subject).await?;
-                    // Our own write, whose answer was lost.
+                    // Our own write, whose response was lost.
                     if stored.record == next {
                         (self.record, self.version) = (stored.record, stored.version);
                         return Ok(Appended::Done);
@@ -160,8 +161,7 @@ impl Journal {
         }
     }
 
-    /// Takes in the record as it was read while nothing was being written: is it still ours? What others may
-    /// write beside us is taken in.
+    /// Merges a polled record. Changes that need no lease are accepted; any other change means a takeover.
     pub fn take_in(&mut self, stored: Stored) -> Appended {
         if stored.version == self.version {
             Appended::Done
@@ -175,10 +175,10 @@ impl Journal {
         }
     }
 
-    /// After a conflict: what came of the write. `None`: others only left notes in between, and it can be made now.
+    /// Resolves a conflict. Returns `None` if there were only lease-free changes, so the write can be retried.
     async fn catch_up(&mut self, store: &impl Store, append: &Append) -> Result<Option<Appended>, StoreError> {
         let stored = store.read(&self.subject).await?;
-        // Our own write, whose answer was lost: the record is what it would be with it.
+        // If the record equals the expected result, our write succeeded and its response was lost.
         let mut with_ours = self.record.clone().append(append.clone()).ok();
         if let Some(ours) = &mut with_ours {
             ours.had_secrets = stored.record.had_secrets;
@@ -196,7 +196,7 @@ impl Journal {
         Ok(Some(self.take_in(stored)).filter(|taken| *taken != Appended::Done))
     }
 
-    /// There was a record of this workload, and now there is none.
+    /// Whether the record existed and no longer does.
     fn has_vanished(&self, stored: &Stored) -> bool {
         matches!(self.version, Version::Present { .. }) && !matches!(stored.version, Version::Present { .. })
     }
@@ -206,8 +206,8 @@ impl Journal {
     }
 }
 
-/// Whether `now` differs from `before` only by what anybody may write without holding the workload: a wish to take over,
-/// and a denied revision that is allowed again.
+/// Whether `now` differs from `before` only by writes that need no lease: a supersede request, an allowed revision or a
+/// persistence update.
 fn only_notes(before: &Record, now: &Record) -> bool {
     let run = |record: &Record| {
         let mut run = record.run.clone();
@@ -231,7 +231,7 @@ fn only_notes(before: &Record, now: &Record) -> bool {
     fewer && runs(now) == runs(before) && run(now) == run(before)
 }
 
-/// Who sees a template that carries the values writes that down, and so does who removes the policies.
+/// The outcome without its persistence state, which any process may update.
 fn before_persistence(ending: &Ending) -> Ending {
     match ending {
         Ending::ValidatedAwaitingPersistence | Ending::Persisted => Ending::ValidatedWithoutPersistence,

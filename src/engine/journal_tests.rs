@@ -1,4 +1,4 @@
-//! Two operators on one record: what one may write beside the other, and what makes the other lose.
+//! Tests of concurrent writes to one record.
 
 use std::sync::Mutex;
 
@@ -93,7 +93,7 @@ async fn write(journal: &mut Journal, store: &Memory, entries: Vec<Entry>) -> Ap
     journal.append(store, entries, Timestamp::UNIX_EPOCH, |_| {}).await.unwrap()
 }
 
-/// A record in which `a` is denied, opened by the operator who works and by one who does not.
+/// A record with revision `a` denied, opened by the lease holder and by another process.
 async fn two(store: &Memory) -> (Journal, Journal) {
     let mut working = Journal::open(store, subject(), "ana@laptop").await.unwrap();
     assert_eq!(write(&mut working, store, vec![started(1, 'a')]).await, Appended::Done);
@@ -103,7 +103,7 @@ async fn two(store: &Memory) -> (Journal, Journal) {
 }
 
 #[tokio::test]
-async fn a_revision_that_another_operator_allows_does_not_stop_a_run() {
+async fn a_concurrent_allow_does_not_stop_a_run() {
     let store = Memory::default();
     let (mut working, _) = two(&store).await;
     assert_eq!(write(&mut working, &store, vec![started(2, 'b')]).await, Appended::Done);
@@ -118,7 +118,7 @@ async fn a_revision_that_another_operator_allows_does_not_stop_a_run() {
 }
 
 #[tokio::test]
-async fn what_was_allowed_in_between_does_not_come_back_with_the_fold_of_a_new_run() {
+async fn compaction_does_not_restore_a_concurrently_removed_denial() {
     let store = Memory::default();
     let (mut working, mut other) = two(&store).await;
     assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, Appended::Done);
@@ -127,7 +127,7 @@ async fn what_was_allowed_in_between_does_not_come_back_with_the_fold_of_a_new_r
 }
 
 #[tokio::test]
-async fn a_denial_of_another_operator_is_not_tolerated() {
+async fn a_concurrent_run_is_a_takeover() {
     let store = Memory::default();
     let (mut working, mut other) = two(&store).await;
     assert_eq!(write(&mut other, &store, vec![started(2, 'b')]).await, Appended::Done);
@@ -137,13 +137,13 @@ async fn a_denial_of_another_operator_is_not_tolerated() {
 }
 
 #[tokio::test]
-async fn secrets_of_an_earlier_version_go_with_the_next_write_of_the_operator_and_it_is_said_once() {
+async fn the_lease_holder_removes_old_secrets_and_warns_once() {
     let store = Memory::default();
     let mut first = Journal::open(&store, subject(), "ana@laptop").await.unwrap();
     assert_eq!(write(&mut first, &store, vec![started(1, 'a')]).await, Appended::Done);
     store.0.lock().unwrap().0.had_secrets = true;
 
-    // An earlier version that works on the run would take the record for another operator's.
+    // An older version driving the run would mistake a rewrite for a takeover.
     let mut beside = Journal::open(&store, subject(), "bo@desk").await.unwrap();
     assert_eq!(write(&mut beside, &store, vec![Entry::Allowed { revision: revision('b') }]).await, Appended::Done);
     assert_eq!((beside.removed(), store.0.lock().unwrap().0.had_secrets), (None, true));

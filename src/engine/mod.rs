@@ -1,4 +1,5 @@
-//! Drives the core against the ports: observe, step, record the intent, perform, observe. Knows no rule of the domain.
+//! The engine connects the core to the cluster, the store and Prometheus: it observes, reconciles, records and performs
+//! effects.
 
 mod adopt;
 mod allowance;
@@ -41,7 +42,7 @@ use crate::cluster::ClusterError;
 use crate::core::rollout::event::Event;
 use crate::store::StoreError;
 
-/// Never comes back without a deadline.
+/// Sleeps until the deadline, or forever if there is none.
 async fn until(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => tokio::time::sleep_until(deadline).await,
@@ -49,10 +50,10 @@ async fn until(deadline: Option<Instant>) {
     }
 }
 
-/// Where the events go.
+/// The event callback.
 pub type Report<'a> = &'a mut dyn FnMut(Timestamp, &Event);
 
-/// Why a run could not be driven to a conclusion. Refusals and failures of the rollout are results, not errors.
+/// An error that prevents a run from concluding. A rejected or failed rollout is a result, not an error.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     #[error(transparent)]

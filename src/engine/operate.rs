@@ -1,4 +1,5 @@
-//! One operator at work: hold the workload, read the record under the lock, write the first entries, drive, give back.
+//! The lifecycle of a run in one process: acquire the lease, read the record, write the first entries, reconcile,
+//! release.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,65 +32,65 @@ use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::metrics::Metrics;
 use crate::store::{Claim, Store, StoreError, Stored, Subject, Version};
 
-/// Who acts, on what, through which ports.
+/// The identity and clients that execute a run.
 pub struct Operator<'a, C, S> {
     pub cluster: &'a C,
     pub store: &'a S,
     pub clock: &'a dyn Clock,
-    /// Where the analysis asks; `None` where there is none.
+    /// `None` without an analysis.
     pub metrics: Option<&'a dyn Metrics>,
-    /// Between this process and who brings the manifest, where the workload is held for that.
+    /// Tells the deploy command when the workload is paused and applying is safe.
     pub door: &'a Door,
-    /// Shared with the other runs of this process, where there are any.
+    /// Shared with the other runs of this process, if any.
     pub traffic: Option<&'a Traffic>,
-    /// Who evicts pods that cannot be resized where they run.
+    /// Evicts pods that do not fit on their node.
     pub evicts: Option<&'a dyn Evicts>,
     pub holder: &'a Holder,
     /// The API server's minor version.
     pub server_minor: u32,
-    /// The kubeconfig context, for people.
+    /// The kubeconfig context, for display.
     pub context: Option<String>,
 }
 
-/// Looks at the record and says what to write first, or declines. Asked under the lock, and before that when somebody is
-/// at work who would have to stop: then with the holder's name, so that nobody is stopped for nothing.
+/// Returns the first entries to write, or declines. Called with the lease held. Before a supersede request it is also
+/// called with the current holder's name, so that no run is stopped needlessly.
 pub type Decide<'a, E> = Box<dyn Fn(&Record, Option<&str>) -> Result<Vec<Entry>, E> + Send + Sync + 'a>;
 
-/// What is to be done once the workload is held.
+/// A request to start or continue a run.
 pub struct Intention<'a, E> {
     pub workload: WorkloadView,
-    /// When it was looked at; `None`: it may have changed since.
+    /// When the workload was read; `None` if it may be stale.
     pub read_at: Option<Instant>,
-    /// The record as it was read before, if it was. Nothing is written that does not build on the present one.
+    /// An earlier read of the record, if any. Compare-and-swap protects against a stale one.
     pub known: Option<Stored>,
     pub decide: Decide<'a, E>,
-    /// What the machine is told at once: roll back, abort.
+    /// The initial command: roll back or abort.
     pub first: Option<Command>,
-    /// For the running process: signals.
+    /// Signals and other commands for the running process.
     pub commands: mpsc::UnboundedReceiver<Command>,
     pub deadline: Option<Instant>,
-    /// Take over from an operator who is at work, for this revision.
+    /// Supersede an active run with this revision.
     pub supersede: Option<Revision>,
 }
 
-/// Why there is no result.
+/// Why a run has no result.
 #[derive(Debug)]
 pub enum Failed<E> {
-    /// Nothing was held, nothing was changed.
+    /// The lease was not acquired, and nothing was changed.
     Hold(HoldError),
-    /// `decide` said no.
+    /// `decide` declined.
     Declined(E),
-    /// The cluster or the record did not answer, or refused.
+    /// A cluster or store request failed.
     Engine(EngineError),
-    /// A workload that has the same pods has a run that is not over.
+    /// A workload that shares the pods has an unfinished run.
     Shared { workload: WorkloadRef, with: WorkloadRef, run: u32, by: String },
-    /// Somebody wrote to the record in the moment of beginning.
+    /// Another process wrote to the record while the run was starting.
     Overtaken { workload: WorkloadRef },
-    /// There is no run to go on with.
+    /// There is no run to continue.
     NoRun,
-    /// A signal came before the workload was held.
+    /// A signal arrived before the run started.
     Interrupted { signal: i32 },
-    /// `--timeout` passed before the workload was held.
+    /// `--timeout` expired before the run started.
     TimedOut,
 }
 
@@ -99,7 +100,7 @@ impl<E, F: Into<EngineError>> From<F> for Failed<E> {
     }
 }
 
-/// Comes back when a signal or `--timeout` ends this process before the run is in its hands.
+/// Resolves when a signal or `--timeout` cancels the process before the run has started.
 async fn given_up<E>(commands: &mut mpsc::UnboundedReceiver<Command>, deadline: Option<Instant>) -> Failed<E> {
     loop {
         tokio::select! {
@@ -114,22 +115,22 @@ async fn given_up<E>(commands: &mut mpsc::UnboundedReceiver<Command>, deadline: 
     }
 }
 
-/// How long a wish to supersede waits for the working operator to stop: it looks at the record every 5 s and then only
-/// has to let its requests be answered.
+/// How long a supersede request waits for the holder to stop. The holder polls the record every 5 s and then only
+/// drains its requests.
 const SUPERSEDE_PATIENCE: Duration = Duration::from_mins(2);
 
-/// The first minor version that has admission policies which change objects.
+/// The first minor version with mutating admission policies.
 const PERSISTS_FROM: u32 = 36;
 
 impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
-    /// Works until the run ends or this process has to stop, and gives the workload back in every case.
+    /// Runs until the run ends or this process must stop. Always releases the lease.
     pub async fn operate<E>(
         &self,
         mut intention: Intention<'_, E>,
         report: Report<'_>,
     ) -> Result<RunResult, Failed<E>> {
         let subject = Subject::of(&intention.workload);
-        // Nearly everybody who held the lease has left a record, and has given it back.
+        // Without a record there is usually no lease; with one, the lease is usually released.
         let is_first = |stored: &Stored| stored.version == Version::Absent;
         let guess = intention.known.as_ref().map(|known| if is_first(known) { Claim::New } else { Claim::Free });
         let hold = tokio::select! {
@@ -167,11 +168,11 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         };
         let (mut journal, resumed) = begun.ok_or(Failed::Overtaken { workload: subject.workload })?;
         let Intention { workload, first, .. } = &mut intention;
-        // It may have ended while this process waited for the workload.
+        // The run may have ended while this process waited for the lease.
         let Some(run) = journal.record.active().cloned() else { return Err(Failed::NoRun) };
         let undoes = matches!(run.stage, Stage::RollingBack { keeps: false, .. })
             || matches!(first, Some(Command::RollBack { .. }));
-        // Who asked before a run knows them.
+        // Preflight loads conflicting controllers for a new run; a resumed run loads them here.
         if resumed {
             workload.rivals.extend(self.cluster.rivals(&workload.reference).await);
         }
@@ -179,15 +180,15 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         let owned = listing.pods.iter().filter(|pod| workload.owns(pod));
         let plan = plan(workload, owned, &run.started.target, &run.started.policy, self.server_minor);
         let started = self.started(&run, workload, &plan, resumed, undoes);
-        // It has a line for each pod, and would stay for the whole run.
+        // The plan has an entry per pod, so free it before the long reconcile loop.
         drop(plan);
         report(self.clock.now(), &Event::Started(Box::new(started)));
         let rollout = Rollout::new(workload.reference.clone(), run, self.server_minor).after_runs_of(&journal.record);
         Ok(drive(self, intention, listing, rollout, &mut journal, hold, report).await?)
     }
 
-    /// Writes down that the run begins, or that this process goes on with it: with that, whether it goes on. `None`: the record was
-    /// another one by now.
+    /// Records the start or resume of the run. Returns the journal and whether the run was resumed, or `None` if the
+    /// record changed concurrently.
     async fn begin<E>(
         &self,
         mut journal: Journal,
@@ -210,7 +211,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         let resumed = !entries.iter().any(|entry| matches!(entry, Entry::RunStarted(_)));
         let entries = match journal.record.active() {
             Some(_) if resumed => [vec![Entry::Resumed], entries].concat(),
-            // A wish that came after the end of the run is our own, and would stop the rollback that it was for.
+            // A supersede request on an ended run is our own. Clear it, or it would stop the rollback that it was made
+            // for.
             None if resumed && journal.record.wish.is_some() && !entries.is_empty() => {
                 [entries, vec![Entry::Resumed]].concat()
             }
@@ -220,7 +222,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
             let written = tokio::select! {
                 biased;
                 written = self.write(&mut journal, entries, report) => written.map_err(Failed::from),
-                // Nobody knows whether it was written; nothing was patched.
+                // The write's outcome is unknown, but no pod was patched.
                 failed = given_up(commands, *deadline) => Err(failed),
             };
             if let Some(guard) = guard {
@@ -239,7 +241,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         Ok(Some((journal, resumed)))
     }
 
-    /// Says what it waits for where the API server does not answer.
+    /// Appends entries, reporting a wait while the API server is unreachable.
     async fn write(
         &self,
         journal: &mut Journal,
@@ -259,8 +261,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         written
     }
 
-    /// A Deployment and its ReplicaSet have the same pods: only one of them may have a run that is not over. The run of a ReplicaSet
-    /// is written down while its Deployment is held too, so that of two who begin at the same time the later one sees the other.
+    /// A Deployment and its ReplicaSet share pods, so only one may have an unfinished run. A ReplicaSet's run is
+    /// recorded while also holding the Deployment's lease, which serializes concurrent starts.
     async fn expect_alone<E>(&self, workload: &WorkloadView) -> Result<Option<Hold>, Failed<E>> {
         let mut guard = None;
         for relative in &workload.relatives {
@@ -287,13 +289,14 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         Ok(guard)
     }
 
-    /// Whether something may wait for the template. Who may not take it away learns that before anything is written.
+    /// Whether a persistence policy may be pending. Fails before any write if one is active and the user cannot read
+    /// it.
     async fn expect_sight<E>(&self, journal: &Journal) -> Result<bool, Failed<E>> {
         if self.server_minor < PERSISTS_FROM {
             return Ok(false);
         }
         let (workload, recorded) = (&journal.subject.workload, waiting(&journal.record));
-        // Whoever has put one in force since has written it down.
+        // A policy installed since that check would be in the record.
         if recorded.is_none() && self.cluster.had_none(workload).await {
             return Ok(false);
         }
@@ -301,7 +304,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         Ok(recorded.is_some() || !installed.is_empty())
     }
 
-    /// Values that wait for the next change of the template must not get there while others are tried, or these are undone.
+    /// Removes pending persistence policies, so that their values cannot reach the template during a new run or a
+    /// rollback.
     async fn clear_eligibility<E>(&self, journal: &mut Journal, report: Report<'_>) -> Result<(), Failed<E>> {
         if self.server_minor < PERSISTS_FROM {
             return Ok(());
@@ -343,7 +347,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
             eligible: plan.eligible().count(),
             refused: refused.collect(),
             target: run.started.target.clone(),
-            // Only who was touched goes back.
+            // A rollback affects only touched pods.
             before: if undoes && !run.intents.is_empty() { run.baseline_blocks() } else { before(run, plan) },
             template: workload.template.clone(),
         }
@@ -358,7 +362,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         report: Report<'_>,
     ) -> Result<Hold, Failed<E>> {
         let mut asked = Instant::now();
-        // Asked at once: a working operator stops sooner, and a dead one does not mind.
+        // Request it up front: a live holder stops sooner, and a dead one is unaffected.
         if let Some(revision) = supersede {
             self.wish(subject, revision, decide, report).await?;
         }
@@ -374,7 +378,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
                         WaitingOn { reason, since: now, until: Some(after(now, left)) }
                     }
                 };
-                // Once for each: whoever shows it counts down.
+                // Report each reason once; the reporter counts down by itself.
                 if told.as_ref() != Some(&on.reason) {
                     told = Some(on.reason.clone());
                     report(now, &Event::Waiting { on: Some(on) });
@@ -389,7 +393,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
                 }
                 Err(error @ HoldError::Held { .. }) => {
                     let Some(revision) = supersede else { return Err(Failed::Hold(error)) };
-                    // Another one who asked was faster. Whoever goes on with a run takes back every wish, also ours.
+                    // Another requester won the lease and cleared all supersede requests, including ours.
                     if self.store.read(subject).await?.record.wish.is_none() {
                         self.wish(subject, revision, decide, report).await?;
                         asked = Instant::now();
@@ -402,7 +406,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         }
     }
 
-    /// Writes the wish to take over into the record, if anybody is at work; the working operator reads it there.
+    /// Records a supersede request if the lease is held. The holder polls the record for it.
     async fn wish<E>(
         &self,
         subject: &Subject,
@@ -412,13 +416,13 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
     ) -> Result<(), Failed<E>> {
         loop {
             let mut journal = Journal::open(self.store, subject.clone(), &self.holder.operator).await?;
-            // After the record: whoever takes the lease later begins with a write, which takes the wish back.
+            // Read the lease after the record: any later holder starts with a write that clears the request.
             let Some(lease) = self.store.read_lease(subject).await? else { return Ok(()) };
             let Some(holder) = &lease.holder else { return Ok(()) };
             decide(&journal.record, Some(holder)).map_err(Failed::Declined)?;
             let entry = Entry::Wish { revision: revision.clone() };
             let now = self.clock.now();
-            // A working operator writes too: read again until the wish lies between two of its writes.
+            // The holder writes too, so retry on a conflict.
             if journal.append(self.store, vec![entry], now, |_| {}).await? == Appended::Done {
                 let message = match lease.last_heard(now) {
                     None => "asked the working operator to stop; waiting until it has".to_owned(),
@@ -431,25 +435,25 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
     }
 }
 
-/// The revision that waits for the template, as the record knows it.
+/// The revision with pending persistence, according to the record.
 fn waiting(record: &Record) -> Option<String> {
     let known = record.folded.persistence.as_ref().filter(|known| known.is_waiting());
     known.map(|known| known.revision.short().to_owned())
 }
 
-/// The API server does not answer, in words.
+/// The wait for an unreachable API server.
 fn server(error: &StoreError, since: Timestamp) -> WaitingOn {
     WaitingOn { reason: WaitReason::Cluster { message: error.to_string() }, since, until: None }
 }
 
 fn begun(run: &Run, step: &StepRecord) -> BegunStep {
-    // A step whose pods went away was at target and is worked on again.
+    // A step that lost pods after reaching its target is in progress again.
     let again = matches!(run.stage, Stage::Stepping { step: now } if now == step.step);
     let pods = if again { 0 } else { step.at_target.map_or(0, |_| step.pods) };
     BegunStep { pods, passed: step.passed.is_some() }
 }
 
-/// What the pods had before the run: what is recorded of those that it touched, what the others have now.
+/// The distinct baselines, most frequent first: recorded values for touched pods, current values for the rest.
 fn before(run: &Run, plan: &Plan) -> Vec<ContainerResources> {
     let mut counts = BTreeMap::<ContainerResources, usize>::new();
     for (pod, _) in plan.eligible() {

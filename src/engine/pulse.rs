@@ -1,5 +1,5 @@
-//! Whether the API server answers at all: a small read every two seconds. A watch stays open and silent while the storage
-//! behind the server, or the network in between, is gone; only a question that must be answered tells silence from quiet.
+//! API server health probe: a small read every two seconds. A watch stays open and idle when etcd or the network fails,
+//! so only a request can distinguish an outage from a quiet cluster.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -12,27 +12,26 @@ use crate::core::journal::Entry;
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::store::{Store, StoreError, Subject};
 
-/// How often is asked while nothing else is heard.
+/// The probe interval.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
-/// A question that is not answered for this long means that the server does not answer. With [`ASK_EVERY`] it is said
-/// within 5 s.
+/// A probe that is pending for this long indicates an outage. With [`ASK_EVERY`], that is reported within 5 s.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 const SILENT: &str = "it does not answer";
 
-/// A question is given up after this long: the connection it went out on may be dead, the next one gets another.
+/// Probe timeout. The connection may be dead, and the next probe uses a new one.
 const GIVE_UP: Duration = Duration::from_secs(5);
 
-/// Since when the API server has been silent, and in which words.
+/// The start of an outage, and its error message.
 pub(super) type Silence = (Timestamp, String);
 
 #[derive(Debug)]
 pub(super) struct Pulse {
-    /// When the question was sent that is not answered yet.
+    /// When the pending probe was sent.
     asked: Option<Instant>,
     next: Instant,
-    /// When the API server last said something.
+    /// When the API server last responded.
     pub heard: Instant,
     pub silence: Option<Silence>,
 }
@@ -43,7 +42,7 @@ impl Pulse {
         Self { asked: None, next: now + ASK_EVERY, heard: now, silence: None }
     }
 
-    /// Whether to ask now; if so, the question counts as sent.
+    /// Whether to probe now. If so, the probe counts as sent.
     pub(super) fn asks(&mut self) -> bool {
         let now = Instant::now();
         let asks = self.asked.is_none() && now >= self.next;
@@ -53,47 +52,47 @@ impl Pulse {
         asks
     }
 
-    /// The question came back.
+    /// Handles the probe's result.
     pub(super) fn note<T>(&mut self, answer: &Result<T, StoreError>, now: Timestamp) {
         self.asked = None;
         self.next = Instant::now() + ASK_EVERY;
         match answer {
-            // Nobody knows whether that was the server.
+            // The error may not have come from the API server.
             Err(error @ StoreError::Unknown { .. }) => {
                 self.silence.get_or_insert_with(|| (now, error.to_string()));
             }
-            // A refusal is an answer too.
+            // A rejection also shows that the server is reachable.
             Ok(_) | Err(_) => self.hear(),
         }
     }
 
-    /// The API server said something, whatever it was.
+    /// Records any response from the API server.
     pub(super) fn hear(&mut self) {
         self.heard = Instant::now();
         self.silence = None;
     }
 
-    /// Notices silence; `now` is its beginning when it is new.
+    /// Starts an outage at `now` if the probe is overdue.
     pub(super) fn look(&mut self, now: Timestamp) {
         if self.overdue_at().is_some_and(|at| Instant::now() >= at) {
             self.silence = Some((now, SILENT.to_owned()));
         }
     }
 
-    /// When the present question will have been unanswered for too long; `None` once that was noticed.
+    /// When the pending probe becomes overdue; `None` during a known outage.
     pub(super) fn overdue_at(&self) -> Option<Instant> {
         self.asked.filter(|_| self.silence.is_none()).map(|asked| asked.max(self.heard) + PATIENCE)
     }
 }
 
-/// The question itself.
+/// Sends one probe.
 pub(super) async fn ask_for_life(store: &impl Store, subject: &Subject) -> Result<(), StoreError> {
     let answer = tokio::time::timeout(GIVE_UP, store.sign_of_life(subject)).await;
     let nothing = |_| StoreError::Unknown { operation: "cannot read the lease".to_owned(), reason: SILENT.to_owned() };
     answer.map_err(nothing)?
 }
 
-/// Writes entries. Nothing else is looked at meanwhile, so a server that does not answer is told of here, once.
+/// Appends entries. The loop is blocked meanwhile, so an outage is reported from here, once.
 pub(super) async fn append_telling(
     journal: &mut Journal,
     store: &impl Store,
@@ -110,7 +109,7 @@ pub(super) async fn append_telling(
     let append = async {
         loop {
             match journal.append(store, entries.clone(), now, |error| say(error.to_string())).await {
-                // A run that is at work waits for it, as for the API server.
+                // An active run waits out a webhook timeout like an API server outage.
                 Err(error @ StoreError::WebhookSilent { .. }) => {
                     say(error.to_string());
                     tokio::time::sleep(RETRY).await;

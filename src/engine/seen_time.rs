@@ -1,4 +1,4 @@
-//! Measures the time during which this process could see the cluster: what every limit of a run is measured in.
+//! The connected-time clock, which all run timeouts use. It advances only while the cluster is reachable.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::core::time::Steady;
 pub(super) struct SeenTime {
     last: Instant,
     seen: Duration,
-    /// Counted before anybody knew that nothing could be seen.
+    /// Time counted before an outage was detected, to be deducted later.
     owed: Duration,
     blind: bool,
 }
@@ -20,8 +20,8 @@ impl SeenTime {
         Self { last: Instant::now(), seen: Duration::ZERO, owed: Duration::ZERO, blind: false }
     }
 
-    /// Once for each look. `blind`: nothing can be seen now, and has not been since `heard`. A look that comes after a gap was
-    /// late: the process stood still.
+    /// Advances the clock, once per reconcile. `blind` is set during an outage, which began at `heard`. A gap of
+    /// `longest_gap` or more means that the process was suspended, and does not count.
     pub(super) fn pass(&mut self, blind: bool, heard: Instant, longest_gap: Duration) {
         let now = Instant::now();
         let gap = now.duration_since(std::mem::replace(&mut self.last, now));
@@ -54,17 +54,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn time_counts_only_while_something_can_be_seen() {
+    async fn time_advances_only_while_connected() {
         let (mut time, start) = (SeenTime::new(), Instant::now());
         assert_eq!(later(&mut time, 2, false, start).await, 2);
         let heard = Instant::now();
         assert_eq!(later(&mut time, 3, false, heard).await, 5);
-        // Found out 4 s after the last word: 3 of them were counted.
+        // The outage is detected 4 s after the last response, and 3 s of that were already counted.
         assert_eq!(later(&mut time, 1, true, heard).await, 5);
         assert_eq!(later(&mut time, 4, true, heard).await, 5);
         assert_eq!(later(&mut time, 1, false, heard).await, 5);
         assert_eq!(later(&mut time, 4, false, heard).await, 5);
         assert_eq!(later(&mut time, 1, false, heard).await, 6);
-        assert_eq!(later(&mut time, 60, false, heard).await, 6, "the process stood still");
+        assert_eq!(later(&mut time, 60, false, heard).await, 6, "the process was suspended");
     }
 }

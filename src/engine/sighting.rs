@@ -1,4 +1,4 @@
-//! What this process has seen of the workload and its pods: the map that observations are made of.
+//! The cache of a workload and its pods, from which observations are built.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,24 +9,24 @@ use crate::core::pod::{PodUid, PodView};
 use crate::core::rollout::observation::WorkloadSighting;
 use crate::core::workload::WorkloadView;
 
-/// The workload, its pods, and whether the API server answers.
+/// The workload, its pods, and the health of the pod watch.
 #[derive(Debug)]
 pub(super) struct Sighting {
     uid: String,
     pub workload: WorkloadSighting,
     pub pods: BTreeMap<PodUid, PodView>,
-    /// The pods of `pods` that came, went or changed since they were told last; `None`: any of them.
+    /// Pods added, changed or deleted since the last reconcile; `None` means all.
     changed: Option<BTreeSet<PodUid>>,
-    /// Pods that match the selector and belong to nobody we know (yet): a new ReplicaSet's.
+    /// Pods that match the selector but have an unknown owner, such as a new ReplicaSet.
     strangers: BTreeMap<PodUid, PodView>,
-    /// A stranger came since the workload was looked at last.
+    /// Such a pod appeared since the workload was last read.
     pub new_stranger: bool,
-    /// So many ready pods of the workload went away, or are not ready any more, since that was taken last.
+    /// Ready pods that were deleted or became unready since this counter was last reset.
     pub fallen: usize,
     pub blind: Option<(Timestamp, String)>,
     /// The first complete list has arrived.
     pub listed: bool,
-    /// The watch ended for good.
+    /// The error that permanently ended the watch.
     pub refused: Option<String>,
 }
 
@@ -53,11 +53,11 @@ impl Sighting {
                 self.strangers.clear();
                 self.changed = None;
                 for pod in pods {
-                    // A patch's answer may be newer than the list.
+                    // A patch response may be newer than the list.
                     let known = before.remove(&pod.uid);
                     let was_ours = known.is_some();
                     let pod = known.filter(|known| pod.is_older_than(known)).unwrap_or(pod);
-                    // Nobody can say any more whom a pod of a deleted workload belongs to, except who knew it before.
+                    // Ownership cannot be resolved once the workload is deleted, so keep the pods that were known.
                     if was_ours && matches!(self.workload, WorkloadSighting::Gone(_)) {
                         self.pods.insert(pod.uid.clone(), pod);
                     } else {
@@ -79,7 +79,7 @@ impl Sighting {
         }
     }
 
-    /// Takes in a view of a pod unless a newer one is known.
+    /// Stores a pod unless a newer version is cached.
     pub(super) fn see(&mut self, pod: PodView) {
         let owned = match &self.workload {
             WorkloadSighting::Present(workload) => workload.owns(&pod),
@@ -100,7 +100,7 @@ impl Sighting {
         }
     }
 
-    /// A pod that was read by name: it may be another one by now, or none.
+    /// Stores the result of a GET by name. The pod may have been deleted or recreated.
     pub(super) fn see_read(&mut self, uid: &PodUid, pod: Option<PodView>) {
         match pod {
             Some(pod) if pod.uid == *uid => self.see(pod),
@@ -119,7 +119,7 @@ impl Sighting {
         }
     }
 
-    /// The pods that changed since this was asked last, for the next look.
+    /// Takes the set of changed pods for the next reconcile.
     pub(super) fn take_changed(&mut self) -> Option<BTreeSet<PodUid>> {
         self.changed.replace(BTreeSet::new())
     }
@@ -131,7 +131,7 @@ impl Sighting {
         }
     }
 
-    /// Takes in what the workload is now; pods of its new owners become its pods.
+    /// Updates the workload, and adopts cached pods whose owners are now known.
     pub(super) fn see_workload(&mut self, seen: Option<WorkloadView>) {
         let gone = |why: &str| WorkloadSighting::Gone(why.to_owned());
         let seen = match seen {
@@ -141,7 +141,7 @@ impl Sighting {
             }
             Some(workload) if workload.terminating => gone("the workload is being deleted"),
             Some(mut workload) => {
-                // Rivals are looked for once, before the run: they do not come back with every look.
+                // Conflicting controllers are loaded only once, before the run.
                 if let WorkloadSighting::Present(known) = &self.workload {
                     workload.rivals.clone_from(&known.rivals);
                 }

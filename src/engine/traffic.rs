@@ -1,4 +1,5 @@
-//! Pods on their way in all runs of this process, by node: a kubelet carries out one resize after the other, whoever asks.
+//! Resizes in flight by node, across all runs of this process. A kubelet applies resizes serially, whichever run sent
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +13,7 @@ type Flying = BTreeMap<Arc<str>, usize>;
 pub struct Traffic(Mutex<BTreeMap<WorkloadRef, Flying>>);
 
 impl Traffic {
-    /// What the runs of other workloads have on their way.
+    /// The resizes in flight for other workloads.
     pub fn others(&self, workload: &WorkloadRef) -> Flying {
         let all = self.lock();
         let others = all.iter().filter(|(run, _)| *run != workload).flat_map(|(_, flying)| flying);
@@ -22,7 +23,7 @@ impl Traffic {
         })
     }
 
-    /// What the run of a workload has on its way now; nothing once it is over.
+    /// Sets a workload's resizes in flight. An empty map removes its entry.
     pub fn note(&self, workload: &WorkloadRef, flying: Flying) {
         if flying.is_empty() {
             self.lock().remove(workload);
@@ -42,7 +43,7 @@ mod tests {
     use crate::core::workload::WorkloadKind;
 
     #[test]
-    fn a_run_sees_what_the_others_have_on_their_way() {
+    fn a_run_sees_only_the_resizes_of_other_runs() {
         let workload =
             |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
         let flying = |count| Flying::from([(Arc::from("node-a"), count)]);

@@ -1,4 +1,4 @@
-//! Reading without holding: one glance at a workload, or the same again whenever something changes. Writes nothing.
+//! Read-only status of a workload, as one snapshot or as a watch. Takes no lease and writes nothing.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -28,10 +28,10 @@ const RECORD_EVERY: Duration = Duration::from_secs(2);
 /// How often the workload is read again.
 const WORKLOAD_EVERY: Duration = Duration::from_secs(10);
 
-/// Changes of pods within this time make one picture.
+/// Pod changes within this interval are batched into one snapshot.
 const GATHER: Duration = Duration::from_millis(200);
 
-/// Who reads, through which ports.
+/// The clients for reading status.
 pub struct Reader<'a, C, S> {
     pub cluster: &'a C,
     pub store: &'a S,
@@ -40,7 +40,7 @@ pub struct Reader<'a, C, S> {
     pub server_minor: u32,
 }
 
-/// The record and the lease as they were read together.
+/// The record and the lease, read together.
 #[derive(Clone)]
 struct Kept {
     record: Arc<Record>,
@@ -48,11 +48,11 @@ struct Kept {
     operator: Operator,
 }
 
-/// What a watcher is shown: the picture, its time, and the workload while it is there.
+/// The watch callback: the snapshot, its time, and the workload if it still exists.
 pub type Show<'a> = &'a mut (dyn FnMut(&Status, Timestamp, Option<&WorkloadView>) -> ControlFlow<()> + Send);
 
 impl<C: Cluster + Sync, S: Store + Sync> Reader<'_, C, S> {
-    /// The picture of a workload that is there.
+    /// The status of an existing workload.
     pub async fn glance(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
         let subject = Subject::of(workload);
         let (kept, pods) = tokio::join!(self.kept(&subject, None), self.cluster.pods(workload));
@@ -62,7 +62,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Reader<'_, C, S> {
         Ok(self.picture(&workload.reference, kept, &pods, &sighting, None, &BTreeMap::new()))
     }
 
-    /// What is left of a workload that is not there any more: its record, until the garbage collector has taken it.
+    /// The status of a deleted workload whose record has not been garbage-collected yet.
     pub async fn left_behind(&self, reference: &WorkloadRef) -> Result<Option<Status>, EngineError> {
         let records = self.store.list(Some(&reference.namespace)).await?;
         let Some((_, stored)) = records.into_iter().find(|(subject, _)| subject.workload == *reference) else {
@@ -74,13 +74,13 @@ impl<C: Cluster + Sync, S: Store + Sync> Reader<'_, C, S> {
         Ok(Some(self.picture(reference, kept, &BTreeMap::new(), &sighting, None, &BTreeMap::new())))
     }
 
-    /// Shows a picture whenever something changed, until the watcher has seen enough.
+    /// Calls `show` with a new snapshot after every change, until it breaks.
     pub async fn watch(&self, workload: WorkloadView, show: Show<'_>) -> Result<(), EngineError> {
         let (reference, subject) = (workload.reference.clone(), Subject::of(&workload));
         let mut changes = self.cluster.watch(&workload, None);
         let mut sighting = Sighting::new(workload);
         let mut kept = self.kept(&subject, None).await?;
-        // The pod watch has a blindness of its own; this one is of the record.
+        // An outage of record reads. The pod watch tracks its own.
         let mut unread = None;
         let mut ready_since = BTreeMap::new();
         let (mut record_due, mut workload_due) = (Instant::now() + RECORD_EVERY, Instant::now() + WORKLOAD_EVERY);
@@ -160,7 +160,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Reader<'_, C, S> {
     }
 }
 
-/// Who is at work. A reader may have fewer rights than an operator; the rest of the picture stands without it.
+/// The lease holder. A reader may lack permission to read leases, which does not fail the status.
 pub fn at_work(lease: Result<Option<LeaseView>, StoreError>, now: Timestamp) -> Operator {
     lease.map_or_else(|error| Operator::Unknown(error.to_string()), |lease| Operator::of(lease, now))
 }

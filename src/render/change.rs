@@ -1,10 +1,10 @@
-//! What a run changed, short enough for a cell of a table.
+//! A run's change, summarized for a table cell.
 
 use super::text;
 use crate::core::resources::{ContainerResources, Key, Resources};
 
-/// `cpu 100m→250m, memory limit 128Mi→256Mi`. A container is named where there are several; what stays as it was is left out,
-/// unless everything did. `before`: what the pods had, with their number.
+/// `cpu 100m→250m, memory limit 128Mi→256Mi`. Containers are named if there are several. Unchanged values are omitted
+/// unless all are unchanged. `before` has the baselines with their pod counts.
 pub fn cell(target: &ContainerResources, before: &[(ContainerResources, usize)]) -> String {
     let of_container = |(name, wanted): (&String, &Resources), all: bool| {
         let had = before.iter().filter_map(|(block, _)| block.get(name)).collect::<Vec<_>>();
@@ -35,7 +35,7 @@ fn change(key: Key, value: u64, had: &[&Resources], all: bool) -> Option<String>
     }
 }
 
-/// A request is what people mean by the word alone.
+/// The short label of a key. A bare resource name means its request.
 pub(super) const fn name(key: Key) -> &'static str {
     match key {
         Key::RequestsCpu => "cpu",
@@ -58,7 +58,7 @@ mod tests {
     #[case("requests.cpu=250m", &["requests.cpu=100m", "requests.cpu=150m"], "cpu 100m/150m→250m")]
     #[case("requests.cpu=250m", &["requests.memory=1Gi"], "cpu none→250m")]
     #[case::nothing_changed("requests.cpu=250m", &["requests.cpu=250m"], "cpu 250m")]
-    #[case::no_pod_was_taken("requests.cpu=250m", &[], "cpu 250m")]
+    #[case::no_pod_was_selected("requests.cpu=250m", &[], "cpu 250m")]
     fn one_container(#[case] target: &str, #[case] before: &[&str], #[case] want: &str) {
         let before = before.iter().map(|text| (containers(&[("app", text)]), 1)).collect::<Vec<_>>();
         assert_eq!(cell(&containers(&[("app", target)]), &before), want);

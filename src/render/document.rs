@@ -1,4 +1,4 @@
-//! A document for programs. As a tree of values a pod takes 5 kB, so each is made when it is written.
+//! A JSON or YAML document whose pods are serialized lazily, because each takes 5 kB as a `Value`.
 
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
@@ -26,22 +26,22 @@ impl From<Value> for Document<'_> {
 impl<'a> Document<'a> {
     /// An object that also has `pods`.
     pub fn with_pods<P>(mut fields: Value, pods: &'a [P], each: impl Fn(&P) -> Value + 'a) -> Self {
-        // It keeps their place in the order of the names.
+        // The placeholder keeps the key in its sorted position.
         fields[PODS] = Value::Null;
         Self { fields, pods: Some(Pods { count: pods.len(), each: Box::new(move |at| each(&pods[at])) }) }
     }
 
-    /// JSON in one line.
+    /// Compact JSON on one line.
     pub fn line(&self) -> String {
         serde_json::to_string(self).expect("values are JSON") + "\n"
     }
 
-    /// JSON with a line for each value.
+    /// Pretty-printed JSON.
     pub fn lines(&self) -> String {
         serde_json::to_string_pretty(self).expect("values are JSON") + "\n"
     }
 
-    /// All of it at once, to search in.
+    /// The whole document as a `Value`, for queries.
     pub fn tree(&self) -> Value {
         serde_json::to_value(self).expect("values are JSON")
     }
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[rstest]
-    fn it_is_written_like_the_whole_tree(#[values(0, 2)] count: usize) {
+    fn lazy_output_equals_the_full_value(#[values(0, 2)] count: usize) {
         let pods = &[json!({"name": "a"}), json!({"name": "b"})][..count];
         let document = Document::with_pods(json!({"kind": "Plan", "steps": [1]}), pods, Value::clone);
         let whole = json!({"kind": "Plan", "pods": pods, "steps": [1]});

@@ -17,7 +17,7 @@ use crate::core::workload::WorkloadRef;
 
 const COLUMNS: &[Column] = &with(Column::filled("WORKLOAD"), Column::new("REASON"));
 
-/// With the names of the workloads there is no room for a reason beside what changed.
+/// With a WORKLOAD column, REASON fits only in `-o wide`.
 const ALL_COLUMNS: &[Column] = &with(Column::new("WORKLOAD"), Column::wide("REASON"));
 
 const fn with(workload: Column, reason: Column) -> [Column; 12] {
@@ -43,7 +43,7 @@ pub fn table(chapters: &[Chapter], wide: bool, columns: usize, now: Timestamp) -
     filled(table, chapters.iter().map(|chapter| ("-".to_owned(), chapter)), wide, columns, now)
 }
 
-/// The runs of several workloads, in their order.
+/// The runs of several workloads, in the given order.
 pub fn table_of_all(all: &[(WorkloadRef, Chapter)], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(ALL_COLUMNS, wide);
     filled(table, all.iter().map(|(workload, chapter)| (workload.to_string(), chapter)), wide, columns, now)
@@ -78,7 +78,7 @@ fn filled<'a>(
     table.to_string()
 }
 
-/// Everything that is kept of one run.
+/// The details of one run.
 pub fn detail(workload: &WorkloadRef, chapter: &Chapter, record: &Record, columns: usize, now: Timestamp) -> String {
     let RunSummary { started, at, by, takeovers, not_restored, steps, before, .. } = &chapter.summary;
     let mut page = Page::new(columns);
@@ -160,7 +160,7 @@ fn step_words(chapter: &Chapter, step: &StepRecord) -> String {
     out
 }
 
-/// Everything that is kept, of all runs or of the one that was asked for.
+/// The full history of the given runs.
 pub fn json(context: Option<&str>, workload: &WorkloadRef, chapters: &[Chapter], record: &Record) -> Value {
     json!({
         "kind": "History",
@@ -171,7 +171,7 @@ pub fn json(context: Option<&str>, workload: &WorkloadRef, chapters: &[Chapter],
     })
 }
 
-/// The runs of several workloads, in their order.
+/// The runs of several workloads, in the given order.
 pub fn json_of_all(
     context: Option<&str>,
     all: &[(WorkloadRef, Chapter)],
@@ -212,7 +212,7 @@ fn chapter_json(chapter: &Chapter, record: &Record) -> Value {
     })
 }
 
-/// The cause needs the room more than the change, which the revision stands for.
+/// The width of CHANGE. CAUSE needs the space more, since the revision identifies the change.
 const DENIED_CHANGE: usize = 20;
 
 const DENIED_COLUMNS: &[Column] = &[
@@ -230,7 +230,7 @@ pub fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp)
     let most = if wide || columns == usize::MAX { usize::MAX } else { DENIED_CHANGE };
     let last = record.run.as_ref().map(|run| run.summary(record.next_run_number(), now));
     for (revision, denial) in denials(record) {
-        // What the pods had is known as long as the run is kept.
+        // The baselines are known only while the run is retained.
         let run = record.folded.runs.iter().chain(&last).find(|run| run.started.run == denial.run);
         let before = run.map(|run| run.before.as_slice()).unwrap_or_default();
         table.row([

@@ -1,4 +1,4 @@
-//! A history with every kind of end.
+//! Tests of a history with every kind of outcome.
 
 use rstest::rstest;
 
@@ -70,7 +70,7 @@ fn details(#[case] name: &str, #[case] at: usize) {
 }
 
 #[test]
-fn everybody_who_took_a_run_over_is_named() {
+fn every_takeover_is_listed() {
     let mut scribe = story();
     for by in ["ana@laptop", "bob@desk", "bob@desk", "ana@laptop"] {
         scribe.pass(60);
@@ -103,7 +103,7 @@ fn the_deny_list() {
 }
 
 #[test]
-fn a_run_that_goes_on_has_no_ending_in_json() {
+fn an_active_run_has_no_ending_in_json() {
     let scribe = story();
     let now = pictures::at(scribe.now);
     let json = json(None, &pictures::reference(), &chapters(&scribe.record, &pictures::held(), now), &scribe.record);

@@ -1,6 +1,6 @@
-//! Text from the cluster that means harm: whatever it is and wherever it stands, no reader obeys it, and no line begins
-//! with it. Names, kubelet messages and nodes come from pods; operators, reasons, origins and causes from a record that
-//! anybody with the right to write a ConfigMap may have written.
+//! Tests that untrusted text cannot inject terminal escapes or forge log lines in any output. Names, kubelet messages
+//! and nodes come from pods. Operators, reasons, origins and causes come from the record, which any user with ConfigMap
+//! write permission can edit.
 
 use jiff::Timestamp;
 use proptest::prelude::*;
@@ -23,7 +23,7 @@ use crate::core::startup::StartupFailure;
 use crate::core::status::Operator;
 use crate::core::testing;
 
-/// What a reader must not meet: sequences that the live view does not use itself, and characters that nobody uses.
+/// Escape sequences that the live view never uses, and control characters that no output uses.
 const NEVER: &[&str] = &["\x1b[2J", "\x1b[999", "\x1b]", "\x1bc", "\x1b[6n", "\x1b[31;7", "\x07", "\x08", "\x0b", "\0"];
 
 fn hostile() -> impl Strategy<Value = String> {
@@ -47,7 +47,7 @@ fn hostile() -> impl Strategy<Value = String> {
     proptest::collection::vec(piece, 1..6).prop_map(|pieces| pieces.concat())
 }
 
-/// `lines`: every one must look like a line of ours.
+/// `lines` must accept every output line.
 #[track_caller]
 fn check(what: &str, shown: &str, lines: impl Fn(&str) -> bool) {
     for never in NEVER {
@@ -61,7 +61,7 @@ fn check(what: &str, shown: &str, lines: impl Fn(&str) -> bool) {
     }
 }
 
-/// Without escape sequences at all.
+/// Also forbids all escape sequences.
 #[track_caller]
 fn check_plain(what: &str, shown: &str) {
     assert!(!shown.contains(['\x1b', '\r']), "{what}: {shown:?}");
@@ -128,7 +128,7 @@ fn poison_reason(reason: &mut WaitReason, bad: &str) {
     }
 }
 
-/// Every free text of an event is replaced.
+/// Replaces every free-text field of an event.
 fn poison_event(event: &mut Event, bad: &str) {
     match event {
         Event::Started(started) => {
@@ -227,7 +227,7 @@ fn told(story: &Story, progress: Progress, output: OutputFlag, color: bool) -> (
     (stdout.text(), stderr.text())
 }
 
-/// Every text of the record that may be anything is replaced: whatever still reads as an entry.
+/// Replaces every string in a record write, as long as it still deserializes.
 fn poison_append(append: &Append, bad: &str) -> Append {
     const STRUCTURE: [&str; 3] = ["uid", "workloadUid", "revision"];
     fn paths(value: &Value, at: &str, found: &mut Vec<String>) {
@@ -272,7 +272,7 @@ fn poison_pods(pods: &mut [PodView], bad: &str) {
     }
 }
 
-/// What the reading commands print of a record and its pods.
+/// The output of the read-only commands for a record and its pods.
 fn pages(scribe: &Scribe, mut pods: Vec<PodView>, bad: &str, now: Timestamp) -> Vec<(&'static str, String)> {
     let appends = scribe.written.iter().map(|append| poison_append(append, bad));
     let record = Record::fold(Folded::default(), appends).unwrap();
@@ -318,7 +318,7 @@ fn pages(scribe: &Scribe, mut pods: Vec<PodView>, bad: &str, now: Timestamp) -> 
     pages
 }
 
-/// A value that somebody may have put in the place of another: still an entry, and out of all proportion.
+/// An extreme value to substitute into a record.
 fn absurd() -> impl Strategy<Value = Value> {
     prop_oneof![
         Just(json!(0)),
@@ -350,11 +350,11 @@ fn every_path(value: &Value, at: &str, found: &mut Vec<String>) {
 }
 
 proptest! {
-    // A case tells nine stories to three readers: few cases, and a failure is shown as it was found.
+    // Each case renders nine runs with three reporters, so use few cases and little shrinking.
     #![proptest_config(ProptestConfig { cases: 6, max_shrink_iters: 16, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_record_stops_its_readers(
+    fn extreme_record_values_do_not_panic(
         changes in proptest::collection::vec((any::<prop::sample::Index>(), absurd()), 1..12),
         late in any::<bool>(),
     ) {
@@ -364,7 +364,7 @@ proptest! {
             let mut found = Vec::new();
             every_path(&value, "", &mut found);
             *value.pointer_mut(&found[at.index(found.len())]).unwrap() = put;
-            // Kept where it is still a record.
+            // Keep the change only if the record is still valid.
             if let Ok(written) = serde_json::from_value::<Vec<Append>>(value)
                 && Record::fold(Folded::default(), written.clone()).is_ok()
             {
@@ -376,7 +376,7 @@ proptest! {
     }
 
     #[test]
-    fn no_reader_of_a_run_obeys(bad in hostile()) {
+    fn reporters_escape_untrusted_text(bad in hostile()) {
         for story in poisoned(&bad) {
             let (summary, plain) = told(&story, Progress::Plain, OutputFlag::Text, false);
             check_plain("summary", &summary);
@@ -393,7 +393,7 @@ proptest! {
     }
 
     #[test]
-    fn no_page_obeys(bad in hostile()) {
+    fn pages_escape_untrusted_text(bad in hostile()) {
         let (scribe, pods) = pictures::deferred(11, pictures::ONE);
         let now = pictures::at(scribe.now);
         for (what, page) in pages(&scribe, pods, &bad, now) {
@@ -402,7 +402,7 @@ proptest! {
     }
 
     #[test]
-    fn json_says_the_same_with_escapes(bad in hostile()) {
+    fn json_escaping_preserves_the_value(bad in hostile()) {
         let value = json!({ "a": bad, bad.clone(): [bad] });
         let shown = text::json(&value.to_string()).into_owned();
         check_plain("json", &shown);

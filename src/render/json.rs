@@ -1,4 +1,4 @@
-//! One JSON object a line for each event: `{"at":…,"kind":…}`. The last one is the result.
+//! The JSON Lines reporter: one `{"at":…,"kind":…}` object per event. The last one is the result.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use super::Reporter;
 use super::sink::Sink;
 use super::text;
 
-/// Nothing is left out and nothing is made prettier; what a terminal could obey is escaped.
+/// Writes every event in full, with terminal control characters escaped.
 pub struct Json {
     to: Sink,
 }
@@ -20,7 +20,7 @@ impl Json {
     }
 }
 
-/// `Stamped` without taking the event.
+/// A borrowing version of `Stamped`.
 #[derive(Serialize)]
 struct Line<'a, E> {
     at: Timestamp,

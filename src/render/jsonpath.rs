@@ -1,25 +1,25 @@
-//! `-o jsonpath=TEMPLATE`, as kubectl has it: text with paths in braces. Of kubectl's language it has what people use: fields,
-//! indexes, `[*]`, filters, `range`, and quoted text.
+//! `-o jsonpath=TEMPLATE`: the common subset of kubectl's syntax, with fields, indexes, `[*]`, filters, `range` and
+//! quoted text.
 
 use serde_json::Value;
 
-/// A piece of a template.
+/// A node of a parsed template.
 #[derive(Debug, PartialEq)]
 enum Part {
     Text(String),
     Path(Vec<Hop>),
-    /// Once for each value of the path.
+    /// Repeated for each value that the path matches.
     Range(Vec<Hop>, Vec<Part>),
 }
 
-/// One step further into a value.
+/// One segment of a path.
 #[derive(Debug, PartialEq)]
 enum Hop {
     Field(String),
-    /// From the end where it is negative.
+    /// A negative index counts from the end.
     Index(i64),
     All,
-    /// `[?(@.path=="text")]`: the elements that have this value there, or that do not.
+    /// `[?(@.path=="text")]`, or the same with `!=`.
     Only {
         path: Vec<Hop>,
         equal: bool,
@@ -27,9 +27,9 @@ enum Hop {
     },
 }
 
-/// The document as the template wants it. What is not there is empty, as in kubectl.
+/// Renders the template. Missing fields are empty, as in kubectl.
 pub fn print(template: &str, document: &Value) -> Result<String, String> {
-    // Without braces it would print itself.
+    // A template without braces is treated as one path.
     let braced = format!("{{{template}}}");
     let template = if template.contains('{') { template } else { &braced };
     let mut pieces = pieces(template)?.into_iter();
@@ -42,7 +42,7 @@ pub fn print(template: &str, document: &Value) -> Result<String, String> {
     Ok(out)
 }
 
-/// Text outside of braces, or what is within a pair of them.
+/// A token: literal text, or the content of a pair of braces.
 enum Piece {
     Text(String),
     Braces(String),
@@ -59,7 +59,7 @@ fn pieces(template: &str) -> Result<Vec<Piece>, String> {
     Ok(found)
 }
 
-/// Where the character stands that is not within quotes.
+/// The position of the first unquoted `wanted`.
 fn closing(text: &str, wanted: char) -> Option<usize> {
     let mut quote = None;
     text.char_indices().find_map(|(at, c)| {
@@ -73,7 +73,7 @@ fn closing(text: &str, wanted: char) -> Option<usize> {
     })
 }
 
-/// The parts up to the end, or up to an `{end}`; `true` tells which.
+/// Parses up to the end of input or an `{end}`. Returns `true` in the latter case.
 fn parts(pieces: &mut impl Iterator<Item = Piece>) -> Result<(Vec<Part>, bool), String> {
     let mut found = Vec::new();
     while let Some(piece) = pieces.next() {
@@ -96,7 +96,7 @@ fn parts(pieces: &mut impl Iterator<Item = Piece>) -> Result<(Vec<Part>, bool), 
     Ok((found, false))
 }
 
-/// `"\n"` is a new line.
+/// Removes quotes and expands escapes.
 fn unquoted(text: &str) -> Option<String> {
     let within = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
     let inner = within('"').or_else(|| within('\''))?;
@@ -127,7 +127,7 @@ fn path(text: &str) -> Result<Vec<Hop>, String> {
     Ok(hops)
 }
 
-/// A name up to the next `.` or `[`; a backslash before one of them makes it part of the name.
+/// A field name up to the next unescaped `.` or `[`.
 fn field(text: &str) -> (String, &str) {
     let (mut name, mut is_escaped) = (String::new(), false);
     for (at, c) in text.char_indices() {
@@ -234,13 +234,13 @@ mod tests {
     #[case("{end}")]
     #[case("{.pods[x]}")]
     #[case("{state}")]
-    fn what_is_no_template_is_refused(#[case] template: &str) {
+    fn invalid_templates_are_rejected(#[case] template: &str) {
         assert!(print(template, &json!({})).is_err(), "{template}");
     }
 
     proptest! {
         #[test]
-        fn any_template_is_answered(template in "[{}.\\[\\]*?()@='\"a-c0-9 -]{0,24}") {
+        fn arbitrary_templates_do_not_panic(template in "[{}.\\[\\]*?()@='\"a-c0-9 -]{0,24}") {
             let _ = print(&template, &json!({"a": [{"b": 1}], "c": "x"}));
         }
     }

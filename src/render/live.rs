@@ -1,9 +1,8 @@
-//! The live view: a scene drawn on stderr, again and again in place.
+//! The live view, redrawn in place on stderr.
 //!
-//! The cursor rests at the beginning of the block, not below it. So a draw needs no count of lines that went before: it
-//! writes over them and erases what is left of the old block. A window that was made narrower may have wrapped the old
-//! lines into any number of rows, and somebody else may have written a line in between: both are simply drawn over.
-//! That is also why this is not a progress bar library: those count lines back from below.
+//! The cursor rests at the top of the block, so a redraw overwrites the old lines and erases the rest without counting
+//! them. That survives a terminal resize that rewraps lines, and output from other writers. Progress bar libraries
+//! count lines back from the bottom and do not.
 
 use std::fmt::Write as _;
 use std::io;
@@ -16,7 +15,7 @@ use super::sink::Sink;
 use super::{Reporter, text};
 use crate::core::rollout::event::Event;
 
-/// Columns and rows of the terminal, asked before each draw; `None` where it has none to tell.
+/// Returns the terminal's columns and rows, if known. Called before each draw.
 pub type Size = Box<dyn Fn() -> Option<(u16, u16)> + Send>;
 
 /// The size of the terminal behind stderr.
@@ -24,7 +23,7 @@ pub fn stderr_size() -> Option<(u16, u16)> {
     terminal_size::terminal_size_of(io::stderr()).map(|(columns, rows)| (columns.0, rows.0))
 }
 
-/// What is drawn: events folded into lines.
+/// A view model that folds events into lines.
 pub trait Picture: Send {
     type Event;
 
@@ -33,10 +32,10 @@ pub trait Picture: Send {
     /// At most `height` lines of at most `width` columns, as they are at `now`.
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String>;
 
-    /// Whether the summary takes its place after this event.
+    /// Whether the summary replaces the view after this event.
     fn ends_with(event: &Self::Event) -> bool;
 
-    /// Sentences that stay on the terminal, above the summary.
+    /// Lines that remain on the terminal above the summary.
     fn stays(&self) -> Vec<String> {
         Vec::new()
     }
@@ -67,33 +66,32 @@ pub struct Live<P = Scene> {
     size: Size,
     colored: bool,
     scene: P,
-    /// When it was drawn last.
+    /// The time of the last draw.
     drawn: Option<Timestamp>,
-    /// The columns that each line of the last draw took.
+    /// The width of each line in the last draw.
     widths: Vec<usize>,
-    /// Something happened since.
+    /// An event arrived since the last draw.
     stale: bool,
-    /// Nothing is drawn any more.
+    /// The view is closed.
     over: bool,
 }
 
-/// Not more often than this, however much happens.
+/// The minimum interval between draws.
 const FASTEST: SignedDuration = SignedDuration::from_millis(100);
-/// At least this often: ages grow.
+/// The maximum interval between draws, to keep ages current.
 const SLOWEST: SignedDuration = SignedDuration::from_secs(1);
-/// What is assumed of a terminal that does not tell.
+/// The fallback terminal size.
 const USUAL_SIZE: (u16, u16) = (80, 24);
 
 const HIDE_CURSOR: &str = "\x1b[?25l";
-/// Terminals that know it show the new block at once; the others ignore it.
+/// Synchronized output. Terminals without support ignore it.
 const BEGIN_UPDATE: &str = "\x1b[?2026h";
 const END_UPDATE: &str = "\x1b[?2026l";
 const HOME: &str = "\x1b[H";
 const ERASE_LINE: &str = "\x1b[K";
 const ERASE_BELOW: &str = "\x1b[J";
 
-/// Takes the block away and gives the cursor back, whatever was drawn. For a process that ends without unwinding: it
-/// is written once to stderr by whoever calls `exit`.
+/// Erases the view and shows the cursor. Write it to stderr before exiting without unwinding.
 pub const RESTORE: &str = "\r\x1b[J\x1b[?2026l\x1b[?25h";
 
 impl Live {
@@ -101,7 +99,7 @@ impl Live {
         Self::of(Scene::default(), to, size, colored)
     }
 
-    /// The view of somebody who only watches: Ctrl-C stops nothing but the view.
+    /// Sets watch mode, in which Ctrl-C stops only the view.
     #[must_use]
     pub fn watching(mut self, watching: bool) -> Self {
         self.scene.watching = watching;
@@ -119,7 +117,7 @@ impl<P: Picture> Live<P> {
 
     fn draw(&mut self, now: Timestamp) {
         let (columns, rows) = (self.size)().filter(|(c, r)| *c > 0 && *r > 0).unwrap_or(USUAL_SIZE);
-        // One column and one row stay free: a full last column makes some terminals wrap, a full screen scroll.
+        // Leave one column and one row free: a full last column wraps in some terminals, and a full screen scrolls.
         let (width, height) = (usize::from(columns) - 1, usize::from(rows) - 1);
         let lines = self.scene.lines(width, height, now, self.colored);
         if lines.is_empty() {
@@ -143,13 +141,13 @@ impl<P: Picture> Live<P> {
 }
 
 impl<P> Live<P> {
-    /// The view of another picture.
+    /// A live view of any view model.
     pub fn of(scene: P, to: Sink, size: Size, colored: bool) -> Self {
         Self { to, size, colored, scene, drawn: None, widths: Vec::new(), stale: false, over: false }
     }
 
-    /// Whether the window became so small that the old block, each line wrapped at the new width, does not fit. Then
-    /// its beginning has scrolled away, the cursor is anywhere, and everything on the screen is ours.
+    /// Whether the old block, rewrapped at the new width, exceeds the screen. Its top has then scrolled away and the
+    /// cursor position is unknown, so the whole screen is redrawn.
     fn overflows(&self, columns: usize, rows: usize) -> bool {
         self.widths.iter().map(|width| width.div_ceil(columns).max(1)).sum::<usize>() > rows
     }
@@ -167,7 +165,7 @@ impl<P: Picture> Reporter<P::Event> for Live<P> {
         self.scene.apply(at, event);
         self.stale = true;
         if P::ends_with(event) {
-            // The summary takes its place.
+            // The summary replaces the view.
             self.clear();
             self.to.put(&self.scene.stays().concat());
         } else {
@@ -199,7 +197,7 @@ mod tests {
     use super::*;
     use crate::render::stories::{self, Paper, Story};
 
-    /// A live view on a terminal of its own.
+    /// A live view on an emulated terminal.
     struct Desk {
         live: Live,
         paper: Paper,
@@ -228,7 +226,7 @@ mod tests {
             }
         }
 
-        /// What a person sees.
+        /// The visible screen contents.
         fn screen(&mut self) -> String {
             let text = self.paper.text();
             self.terminal.process(&text.as_bytes()[self.seen..]);
@@ -258,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_the_workload_is_waited_for_is_shown_before_there_is_a_run() {
+    fn the_lease_holder_is_shown_before_the_run_starts() {
         let (mut desk, begun) = (Desk::new(80, 24), Timestamp::UNIX_EPOCH);
         let after = |seconds| begun + SignedDuration::from_secs(seconds);
         desk.live.event(begun, &stories::held_by("ann@laptop (pid 7)", begun));
@@ -273,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_of_another_size_is_drawn_over() {
+    fn a_resized_terminal_is_redrawn() {
         let story = unfinished();
         let mut desk = Desk::new(140, 40);
         desk.tell(&story);
@@ -293,7 +291,7 @@ mod tests {
         let story = unfinished();
         desk.tell(&story);
         desk.screen();
-        // What a terminal does that keeps the last lines: the beginning of the block and the cursor are elsewhere.
+        // Emulate a terminal that keeps the last lines, moving the top of the block and the cursor.
         desk.resize(80, 10);
         desk.terminal.process(b"\x1b[5;9H");
         desk.live.tick(story.now());
@@ -316,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_result_takes_the_view_away_and_gives_the_cursor_back() {
+    fn the_result_clears_the_view_and_restores_the_cursor() {
         let mut desk = Desk::new(80, 24);
         desk.tell(&stories::deferred());
         desk.live.finish().unwrap();
@@ -327,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_view_that_is_dropped_gives_the_cursor_back() {
+    fn dropping_the_view_restores_the_cursor() {
         let mut desk = Desk::new(80, 24);
         desk.tell(&unfinished());
         desk.live = Live::new(Sink::new(Box::new(Paper::default())), Box::new(|| None), false);
@@ -336,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn drawn_ten_times_a_second_whatever_happens() {
+    fn draws_are_limited_to_ten_per_second() {
         let mut story = Story::begin(10_000, "100%");
         let pods = story.step(0);
         let mut desk = Desk::new(80, 24);

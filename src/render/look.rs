@@ -1,18 +1,18 @@
-//! How the state of a pod looks: its symbol, its word, and what is shown before what.
+//! The display style of each pod state: symbol, label and priority.
 
 use super::paint::Paint;
 use crate::core::rollout::event::PodState;
 
-/// What is shown first when there is not room for every pod.
+/// The display priority when not every pod fits, highest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Class {
     Failing,
-    /// Waits for something that the run does not control.
+    /// Blocked by something outside the run's control.
     Waiting,
     Moving,
-    /// Not followed any more although it is not at target.
+    /// No longer tracked, although not at target.
     LeftOut,
-    /// Chosen; its turn comes.
+    /// Selected and not patched yet.
     Queued,
     Ok,
     Gone,
@@ -27,7 +27,7 @@ pub struct Look {
     pub class: Class,
 }
 
-/// The widest word of a state.
+/// The width of the longest state label.
 pub const WORD_WIDTH: usize = 11;
 
 pub const GOOD: &str = "✔";
@@ -38,7 +38,7 @@ pub const WARNING: &str = "⚠";
 const DOT: &str = "·";
 
 impl Look {
-    /// `restoring`: the pod is on its way back to its baseline.
+    /// `restoring` is set while the pod is being rolled back.
     pub fn of(state: PodState, restoring: bool) -> Self {
         let look = |symbol, paint, word, class| Self { symbol, paint, word, class };
         match state {
@@ -64,7 +64,7 @@ impl Look {
     }
 }
 
-/// The states in the order in which counts are read out.
+/// The order in which state counts are listed.
 pub const READ_OUT: [PodState; 15] = [
     PodState::Ready,
     PodState::Restored,
@@ -83,7 +83,7 @@ pub const READ_OUT: [PodState; 15] = [
     PodState::Gone,
 ];
 
-/// Pods by state.
+/// Pod counts by state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally([usize; READ_OUT.len()]);
 
@@ -100,12 +100,12 @@ impl Tally {
         self.0[state as usize]
     }
 
-    /// `2 Ready, 1 InProgress`; what there is none of is left out.
+    /// `2 Ready, 1 InProgress`. Zero counts are omitted.
     pub fn words(&self) -> String {
         self.words_of(false)
     }
 
-    /// The same of pods that are on their way back: several states have one word then.
+    /// The same, merging the states that share a label during a rollback.
     pub fn words_of(&self, restoring: bool) -> String {
         let mut parts = Vec::<(usize, &str)>::new();
         for state in READ_OUT.into_iter().filter(|state| self.get(*state) > 0) {
@@ -133,7 +133,7 @@ mod tests {
     use crate::render::text;
 
     #[test]
-    fn every_state_is_read_out_once_and_its_word_fits() {
+    fn every_state_is_counted_once_and_its_label_fits() {
         let tally = READ_OUT.into_iter().collect::<Tally>();
         for state in READ_OUT {
             assert_eq!(tally.get(state), 1, "{state:?}");

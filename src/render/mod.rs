@@ -1,7 +1,7 @@
-//! Events in, text out: the live view, plain lines, JSON lines and the summary read the same stream.
+//! Output rendering. The live view, plain lines, JSON Lines and the summary all consume the same event stream.
 //!
-//! What may not happen here: reading the cluster, the environment or the clock (time comes with each call), and deciding
-//! anything about a run. What came from the cluster passes `text::clean` before it reaches a terminal.
+//! Nothing here reads the cluster, the environment or the clock, or makes decisions about a run. Text from the cluster
+//! must pass through `text::clean` before it reaches a terminal.
 
 pub mod adopt;
 mod change;
@@ -60,31 +60,30 @@ use self::sink::Sink;
 use self::summary::Summary;
 use crate::core::rollout::event::Event;
 
-/// Somebody who reads events: of a run, unless another kind is named. Never fails in the middle: what went wrong with the
-/// writing is told by `finish`.
+/// A consumer of events, by default those of a run. Write errors are deferred to `finish`.
 pub trait Reporter<E = Event>: Send {
-    /// `at`: when it was noticed. Never goes back from one call to the next.
+    /// `at` is the time of observation, and never decreases between calls.
     fn event(&mut self, at: Timestamp, event: &E);
 
-    /// Time passed. To be called every `TICK`, whether something happened or not.
+    /// Must be called every `TICK`, with or without events.
     fn tick(&mut self, _now: Timestamp) {}
 
-    /// Writes what is left and gives the terminal back. A reader that went away (`BrokenPipe`) is no error.
+    /// Flushes remaining output and restores the terminal. `BrokenPipe` is not an error.
     fn finish(&mut self) -> io::Result<()>;
 }
 
-/// How often `Reporter::tick` is called: the live view draws at most as often.
+/// The interval of `Reporter::tick`, which is also the live view's minimum redraw interval.
 pub const TICK: Duration = Duration::from_millis(100);
 
-/// Where the text goes.
+/// The output streams.
 pub struct Streams {
     /// Results: the summary, or the JSON lines of `-o json`.
     pub stdout: Box<dyn Write + Send>,
-    /// What is told while the run goes on.
+    /// Progress output.
     pub stderr: Box<dyn Write + Send>,
     /// The terminal behind stderr (`live::stderr_size`).
     pub size: Size,
-    /// Somebody else drives the run.
+    /// Another process drives the run.
     pub watching: bool,
 }
 
@@ -105,7 +104,7 @@ pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
     Box::new(Both(progress, output))
 }
 
-/// Two readers; the first one speaks first.
+/// Forwards to two reporters, in order.
 struct Both<E>(Box<dyn Reporter<E>>, Box<dyn Reporter<E>>);
 
 impl<E> Reporter<E> for Both<E> {
@@ -166,7 +165,7 @@ mod tests {
         insta::assert_snapshot!(format!("summary_{name}"), paper.text());
     }
 
-    /// As they stand in a terminal: no line is wider, but a command, which is to be copied.
+    /// Every line fits the terminal, except commands, which must stay copyable.
     #[rstest]
     #[case::healthy("healthy", &stories::healthy())]
     #[case::interrupted("interrupted", &stories::deferred())]
@@ -182,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_lines_say_whom_the_workload_is_waited_for_and_how_long() {
+    fn plain_lines_show_the_lease_holder_and_the_time_left() {
         let (paper, begun) = (Paper::default(), Timestamp::UNIX_EPOCH);
         let mut plain = Plain::new(Sink::new(Box::new(paper.clone())));
         plain.tick(begun);
@@ -199,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn each_stream_gets_what_is_its_own() {
+    fn results_go_to_stdout_and_progress_to_stderr() {
         let (stdout, stderr) = (Paper::default(), Paper::default());
         let mode =
             Mode { progress: Progress::Plain, output: OutputFlag::Text, color_stdout: false, color_stderr: false };

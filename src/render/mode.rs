@@ -1,22 +1,22 @@
-//! Which reporter speaks, and where colours are used. A pure function of what the terminal is and what was asked for.
+//! Selection of the reporter and of color, as a pure function of the terminal and the flags.
 //!
-//! The environment is read by the caller and handed in: every rule here has a row in the table at the end.
+//! The caller reads the environment. Every rule has a case in the tests below.
 
-/// What is known about where the output goes.
+/// Facts about the terminal and the environment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is one observed fact, named at the call")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, each named at the call site")]
 pub struct Surroundings<'a> {
     pub stdout_is_tty: bool,
     pub stderr_is_tty: bool,
-    /// A continuous integration system runs us (`CI` is set and not `false` or empty): some pretend to be a terminal.
+    /// `CI` is set and not `false` or empty. Some CI systems emulate a terminal.
     pub is_ci: bool,
     /// `TERM`.
     pub term: Option<&'a str>,
-    /// `NO_COLOR` is there, even if empty: kubectl's rule, stricter than no-color.org's.
+    /// `NO_COLOR` is set, even if empty. This is kubectl's rule, which is stricter than no-color.org's.
     pub no_color: bool,
-    /// Log lines go to stderr too (`-v`): they would cut through a view that is redrawn.
+    /// Logs also go to stderr (`-v`), where they would corrupt a live view.
     pub logs_to_stderr: bool,
-    /// Windows has no `TERM`; its terminals take escape sequences all the same.
+    /// Windows has no `TERM`, but its terminals support escape sequences.
     pub is_windows: bool,
 }
 
@@ -32,7 +32,7 @@ pub enum ProgressFlag {
 }
 
 impl ProgressFlag {
-    /// Each with its name on the command line.
+    /// The values with their command-line names.
     pub const ALL: [(&'static str, Self); 5] = [
         ("auto", Self::Auto),
         ("tty", Self::Tty),
@@ -42,10 +42,10 @@ impl ProgressFlag {
     ];
 }
 
-/// `-o`, as far as a run can be shown with it.
+/// The `-o` formats that a run supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OutputFlag {
-    /// The summary in words.
+    /// The text summary.
     #[default]
     Text,
     /// One JSON object for each event.
@@ -62,11 +62,11 @@ pub enum ColorFlag {
 }
 
 impl ColorFlag {
-    /// Each with its name on the command line.
+    /// The values with their command-line names.
     pub const ALL: [(&'static str, Self); 3] = [("auto", Self::Auto), ("always", Self::Always), ("never", Self::Never)];
 }
 
-/// What is written to stderr while the run goes on.
+/// The progress output on stderr.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Progress {
     /// A view that is redrawn in place.
@@ -89,7 +89,7 @@ pub struct Mode {
     pub color_stderr: bool,
 }
 
-/// Decides; what was asked for wins over what was observed.
+/// Resolves the mode. Explicit flags override detection.
 pub fn resolve(around: Surroundings<'_>, progress: ProgressFlag, output: OutputFlag, color: ColorFlag) -> Mode {
     let capable = match around.term {
         Some("dumb" | "") => false,
@@ -98,7 +98,7 @@ pub fn resolve(around: Surroundings<'_>, progress: ProgressFlag, output: OutputF
     };
     let live = around.stderr_is_tty && capable && !around.is_ci && !around.logs_to_stderr;
     let unasked = match output {
-        // The JSON lines say all of it, and stdout may be the same terminal.
+        // The JSON output has every event, and stdout may be the same terminal.
         OutputFlag::Json => Progress::Quiet,
         OutputFlag::Text if live => Progress::Live,
         OutputFlag::Text => Progress::Plain,
@@ -162,7 +162,7 @@ mod tests {
     #[case(ProgressFlag::Tty, Progress::Live)]
     #[case(ProgressFlag::Plain, Progress::Plain)]
     #[case(ProgressFlag::Quiet, Progress::Quiet)]
-    fn json_output_is_alone_unless_asked(#[case] flag: ProgressFlag, #[case] want: Progress) {
+    fn json_output_disables_progress_by_default(#[case] flag: ProgressFlag, #[case] want: Progress) {
         let mode = resolve(around("oe", "xterm"), flag, OutputFlag::Json, ColorFlag::Auto);
         assert_eq!((mode.progress, mode.output), (want, OutputFlag::Json));
     }

@@ -1,24 +1,24 @@
-//! A page of text for stdout: fields with their names, tables, blank lines; wrapped between words to the width there is.
+//! A page of text for stdout: labeled fields, tables and blank lines, word-wrapped to the terminal.
 
 use std::fmt::Write as _;
 
 use super::table::Table;
 use super::text;
 
-/// The page as it grows. Everything added must be clean already (`text::clean`); tables clean their own cells.
+/// A page builder. Input must already be sanitized (`text::clean`); tables sanitize their own cells.
 #[derive(Debug)]
 pub struct Page {
     columns: usize,
     text: String,
 }
 
-/// The width of the names of fields, with the gap.
+/// The width of the label column, including the gap.
 const LABEL: usize = 11;
 /// A value gets at most this many lines.
 const LINES: usize = 12;
 
 impl Page {
-    /// `columns`: of the terminal; `usize::MAX` where nothing is to be wrapped.
+    /// `columns` is the terminal width, or `usize::MAX` to disable wrapping.
     pub fn new(columns: usize) -> Self {
         Self { columns, text: String::new() }
     }
@@ -27,19 +27,19 @@ impl Page {
         self.columns
     }
 
-    /// `name       value`; an empty name goes on with the field above.
+    /// `name       value`. An empty name continues the previous field.
     pub fn field(&mut self, name: &str, value: &str) {
         let room = if self.columns == usize::MAX { usize::MAX } else { self.columns.saturating_sub(LABEL).max(LABEL) };
         let lines = if room == usize::MAX { vec![value.into()] } else { text::wrap(value, room, LINES) };
         for (at, line) in lines.iter().enumerate() {
             let label = text::pad(if at == 0 { name } else { "" }, LABEL);
-            // A name as long as the column still has to be told from its value.
+            // Keep a gap after a label that fills its column.
             let gap = if label.ends_with(' ') || line.is_empty() { "" } else { " " };
             let _ = writeln!(self.text, "{}", format!("{label}{gap}{line}").trim_end());
         }
     }
 
-    /// The same name for several values.
+    /// Several values under one label.
     pub fn fields(&mut self, name: &str, values: &[String]) {
         for (at, value) in values.iter().enumerate() {
             self.field(if at == 0 { name } else { "" }, value);
@@ -63,7 +63,7 @@ impl Page {
         let _ = write!(self.text, "{table}");
     }
 
-    /// The page without blank lines at its end.
+    /// The page, without trailing blank lines.
     pub fn into_text(mut self) -> String {
         self.text.truncate(self.text.trim_end().len());
         self.text.push('\n');

@@ -1,7 +1,7 @@
-//! Lines made of painted pieces: measured and cut as text, coloured last.
+//! Lines of styled spans, measured and truncated as plain text and colored last.
 //!
-//! Only the 16 standard colours and no background, so that the reader's own theme decides what they look like. Yellow
-//! and cyan are for symbols only: as text they are hard to read on a light background. Nothing is told by colour alone.
+//! Only the 16 standard colors are used, with no background, so the terminal theme applies. Yellow and cyan are for
+//! symbols only, since they are hard to read as text on a light background. Color is never the only signal.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -10,16 +10,16 @@ use anstyle::{AnsiColor, Effects, Style};
 
 use super::text;
 
-/// What a piece means.
+/// The semantic style of a span.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Paint {
     Plain,
     Strong,
-    /// Of less weight than what is around it.
+    /// De-emphasized.
     Faint,
     Good,
     Bad,
-    /// Needs eyes: a wait, a warning.
+    /// A wait or a warning.
     Attention,
     Moving,
 }
@@ -39,7 +39,7 @@ impl Paint {
     }
 }
 
-/// One line. What is added must be clean already (`text::clean`).
+/// One line. Input must already be sanitized (`text::clean`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Line {
     pieces: Vec<(Paint, Cow<'static, str>)>,
@@ -71,7 +71,7 @@ impl Line {
         self.pieces.iter().map(|(_, text)| text::width(text)).sum()
     }
 
-    /// The line as text of at most `columns` columns, without blanks at its end.
+    /// Renders the line in at most `columns` columns, without trailing spaces.
     pub fn show(&self, columns: usize, colored: bool) -> String {
         let mut left = columns;
         let cut = self.width() > columns;
@@ -79,7 +79,7 @@ impl Line {
         for (paint, piece) in &self.pieces {
             let wide = text::width(piece);
             if cut && wide >= left {
-                // One more than fits, so that the piece in which the line is cut always shows the ellipsis.
+                // Force an overflow, so that the last span always ends in an ellipsis.
                 let marked = if wide > left { Cow::Borrowed(piece.as_ref()) } else { Cow::Owned(format!("{piece} ")) };
                 kept.push((*paint, text::fit(&marked, left).into_owned().into()));
                 break;
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn colours_wrap_what_is_kept_and_nothing_else() {
+    fn only_visible_spans_are_colored() {
         let line = Line::new().with(Paint::Plain, "a ").with(Paint::Bad, "bad").with(Paint::Plain, "   ");
         assert_eq!(line.show(80, true), "a \x1b[31mbad\x1b[0m");
         assert_eq!(line.show(80, false), "a bad");

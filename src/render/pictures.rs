@@ -1,5 +1,4 @@
-//! Workloads, pods and records as they are found in practice: what the views of plans, status and history are tested
-//! with. Compiled for tests only.
+//! Realistic workloads, pods and records for testing the plan, status and history views.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +21,7 @@ use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
 pub const NO_ROOM: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
 
-/// One value is changed, or two.
+/// Targets that change one value or two.
 pub const ONE: &[(&str, &str)] = &[("app", "requests.cpu=25m")];
 pub const TWO: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.memory=128Mi")];
 
@@ -66,7 +65,7 @@ pub fn pods(count: usize) -> Vec<PodView> {
     (0..count).map(one).collect()
 }
 
-/// The pod has what the recommendation wants, in every place.
+/// Sets the target in the pod's spec and status.
 pub fn bring_to_target(pod: &mut PodView, target: &[(&str, &str)]) {
     for (name, block) in testing::containers(target) {
         let container = pod.containers.get_mut(name.as_str()).unwrap();
@@ -80,7 +79,7 @@ pub fn revision(digit: char) -> Revision {
     Revision::try_from(format!("{digit}f9a2c01de").chars().cycle().take(64).collect::<String>()).unwrap()
 }
 
-/// A record and how far it has been written.
+/// Builds a record on a simulated clock.
 pub struct Scribe {
     pub record: Record,
     pub now: u64,
@@ -138,7 +137,7 @@ impl Scribe {
         self.write(vec![Entry::Taken { step, wanted: pods.len(), blocks, pods }]);
     }
 
-    /// A step that goes well.
+    /// A successful step.
     pub fn step(&mut self, step: usize, pods: &[PodView], at_target: usize) {
         self.take(step, pods);
         self.pass(12);
@@ -153,7 +152,7 @@ impl Scribe {
     }
 }
 
-/// A failed run and a good one, then one whose second step waits for a pod that is Deferred.
+/// A failed run, followed by a run whose second step waits for a Deferred pod.
 pub fn deferred(count: usize, target: &[(&str, &str)]) -> (Scribe, Vec<PodView>) {
     let (mut scribe, mut pods) = (Scribe::new(), pods(count));
     failed(&mut scribe, &pods[..2]);
@@ -208,12 +207,12 @@ pub fn picture(record: Record, pods: Vec<PodView>, operator: Operator, now: Time
     status(reference(), record.into(), operator, 37, &observation, &BTreeMap::new())
 }
 
-/// Containers as the core wants them.
+/// Builds `ContainerResources`.
 pub fn containers(list: &[(&str, &str)]) -> ContainerResources {
     testing::containers(list)
 }
 
-/// Every line fits the terminal.
+/// Asserts that every line fits the terminal.
 pub fn assert_fits(text: &str, columns: usize) {
     for line in text.lines() {
         assert!(super::text::width(line) <= columns, "{} columns: {line}", super::text::width(line));

@@ -1,7 +1,7 @@
-//! A line for each change, for logs: time, a word to search for, a sentence. No colour, no cursor.
+//! The plain reporter, for logs: one line per change with a time, a keyword and a message. No color or cursor control.
 //!
-//! Pods that change in the same way within a second share a line, waits that are over within a second are not told,
-//! and every 30 seconds a line says where the run stands.
+//! Pods with the same change within a second share a line, waits shorter than a second are omitted, and a status line
+//! is printed every 30 seconds.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,23 +21,23 @@ use crate::core::share::Share;
 pub struct Plain {
     to: Sink,
     scene: Scene,
-    /// Pods that changed since the last line about pods, as they are now.
+    /// The latest state of the pods that changed since the last pod line.
     batch: BTreeMap<Box<str>, PodEvent>,
-    /// When the oldest of them came.
+    /// When the oldest of those changes arrived.
     batch_since: Option<Timestamp>,
-    /// The kind of the wait that was written last, if it still goes on.
+    /// The kind of the last reported wait, while it lasts.
     told_wait: Option<std::mem::Discriminant<WaitReason>>,
     last_heartbeat: Option<Timestamp>,
     /// The steps, and how many pods were eligible when the run began.
     steps: Option<(Vec<Share>, usize)>,
 }
 
-/// How long changes are gathered before they are written, and how long a wait must last to be told.
+/// The batching interval, and the minimum duration of a reported wait.
 const GATHER: SignedDuration = SignedDuration::from_secs(1);
 const HEARTBEAT: SignedDuration = SignedDuration::from_secs(30);
-/// Names in one line.
+/// Maximum pod names per line.
 const NAMED: usize = 5;
-/// Longer sentences are cut: a message of the cluster can be of any length.
+/// Maximum message width, since cluster messages are unbounded.
 const SENTENCE: usize = 1000;
 
 impl Plain {
@@ -53,7 +53,7 @@ impl Plain {
         }
     }
 
-    /// `sentence` must be clean.
+    /// `sentence` must be sanitized.
     fn line(&mut self, at: Timestamp, word: &str, sentence: &str) {
         let line = format!("{} {word:<8} {}\n", text::time(at), text::fit(sentence, SENTENCE));
         self.to.put(&line);
@@ -87,12 +87,12 @@ impl Plain {
     }
 
     fn gather(&mut self, at: Timestamp, pod: &PodEvent) {
-        // Told with the step, or of no interest until the kubelet speaks.
+        // The step line already lists selected pods.
         if pod.state == PodState::Chosen {
             return;
         }
         self.batch_since.get_or_insert(at);
-        // What the pod was in between is not told: only what it came to within the second.
+        // Only the pod's last state within the interval is reported.
         self.batch.insert(pod.name.clone(), pod.clone());
     }
 
@@ -117,7 +117,7 @@ impl Plain {
         }
     }
 
-    /// Writes what was gathered once it is a second old, and a wait once it lasts a second.
+    /// Flushes a batch that is a second old, and reports a wait that has lasted a second.
     fn settle(&mut self, now: Timestamp) {
         if self.batch_since.is_some_and(|since| now.duration_since(since) >= GATHER) {
             self.write_batch(now);
@@ -151,7 +151,7 @@ impl Plain {
             let separator = if sentence.is_empty() { "" } else { "; " };
             let _ = write!(sentence, "{separator}{waits}{}", wait_sentence(waiting, now));
         }
-        // Before a run is known there may be nothing to say.
+        // There may be nothing to report before the run starts.
         if sentence.is_empty() {
             return;
         }
@@ -210,7 +210,7 @@ impl Plain {
         if let Some((steps, eligible)) = &self.steps {
             words.push_str(&wording::beyond_steps(result, steps, *eligible));
         }
-        // The line of the rollback has told it.
+        // The rollback line already has the cause.
         let cause = wording::cause(result).filter(|_| self.scene.undo.is_none());
         let cause = cause.map_or(String::new(), |cause| format!("; {cause}"));
         self.line(at, "result", &format!("exit code {}: {words}{cause}", result.exit_code));

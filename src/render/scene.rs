@@ -1,6 +1,6 @@
-//! What a run looks like right now: events folded into what a person follows. How it is laid out is `scene_lines.rs`.
+//! The view model of a run, folded from its events. `scene_lines.rs` has the layout.
 //!
-//! Built for 10,000 pods: an event costs the logarithm of their number, a drawing only the rows that are shown.
+//! Built for 10,000 pods: an event costs O(log n), and a draw touches only the visible rows.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -15,33 +15,33 @@ use crate::core::rollout::outcome::RunResult;
 use crate::core::rollout::waiting::WaitingOn;
 use crate::core::share::Share;
 
-/// The state of a run as it is shown.
+/// The displayed state of a run.
 #[derive(Debug, Default)]
 pub struct Scene {
-    /// Somebody else drives the run.
+    /// Another process drives the run.
     pub watching: bool,
     pub(super) head: Option<Head>,
     pub(super) steps: Vec<StepRow>,
-    /// Each step takes at least so long.
+    /// The minimum duration of a step.
     pub(super) step_takes: SignedDuration,
-    /// Eligible pods that no step has taken yet.
+    /// Eligible pods that no step has selected yet.
     pub(super) not_started: usize,
-    /// In the order in which the run took them; a row keeps its number.
+    /// In selection order. Row indexes are stable.
     pub(super) rows: Vec<Row>,
     pub(super) by_name: HashMap<Box<str>, usize>,
-    /// Rows by what is shown first: class, place, row.
+    /// Rows in display priority: class, slot, row index.
     ranked: BTreeSet<(Class, usize, usize)>,
-    /// Places that moving pods may take again, so that the rows of the others stay where they are.
+    /// Slots that in-flight pods can reuse, so that other rows do not move.
     free_places: BTreeSet<usize>,
     next_place: usize,
     pub(super) tally: Tally,
     pub(super) waiting: Option<WaitingOn>,
     pub(super) notices: VecDeque<Notice>,
-    /// The evaluators of the analysis with the last look of each, in the order of the policy.
+    /// Each evaluator with its last measurement, in policy order.
     pub(super) analysis: Vec<(String, Option<Box<AnalysisLook>>)>,
     pub(super) undo: Option<Undo>,
     pub(super) result: Option<Box<RunResult>>,
-    /// The widest name and node so far: columns only ever grow.
+    /// The widest name and node so far. Columns never shrink.
     pub(super) name_width: usize,
     pub(super) node_width: usize,
 }
@@ -65,7 +65,7 @@ pub(super) struct Head {
 pub(super) enum StepPhase {
     Ahead,
     Working,
-    /// Every pod is at target and ready; the pause goes on.
+    /// Every pod is at target and ready; the step is pausing.
     AtTarget,
     Passed,
     Failed,
@@ -75,7 +75,7 @@ pub(super) enum StepPhase {
 pub(super) struct StepRow {
     pub share: Share,
     pub phase: StepPhase,
-    /// Pods that shall be at target at its end, once that is known.
+    /// Pods that must be at target at its end, once known.
     pub wanted: Option<usize>,
     /// Pods that were at target at its end.
     pub done: usize,
@@ -91,7 +91,7 @@ pub(super) struct Row {
     pub state: PodState,
     pub restoring: bool,
     pub message: String,
-    /// What the last look measured of it.
+    /// Its last measurement.
     pub measured: String,
     /// When the state began.
     pub since: Timestamp,
@@ -111,7 +111,7 @@ pub(super) struct Undo {
     pub pods: usize,
 }
 
-/// Notices that are remembered; plain lines and JSON have all of them.
+/// Maximum notices retained. Plain and JSON output have all of them.
 const NOTICES: usize = 10;
 
 impl Scene {
@@ -190,7 +190,7 @@ impl Scene {
                 (row.phase, row.wanted) = (StepPhase::Working, Some(wanted));
                 row.began.get_or_insert(at);
             } else if row.phase != StepPhase::Passed {
-                // A run that was taken up again does not tell of the steps that it passed before.
+                // A resumed run emits no events for the steps that passed earlier.
                 (row.phase, row.wanted) = (StepPhase::Passed, None);
             }
         }
@@ -212,7 +212,7 @@ impl Scene {
         self.undo = Some(Undo { cause: text::clean(&cause.to_string()).into_owned(), pods });
     }
 
-    /// A pod that a step names before anything is known of it.
+    /// Adds a row for a selected pod before its first event.
     fn expect_pod(&mut self, at: Timestamp, name: &str) {
         if !self.by_name.contains_key(name) {
             let (name, message) = (name.into(), String::new());
@@ -264,8 +264,8 @@ impl Scene {
         self.tell(index, pod);
     }
 
-    /// Gives a row its place among those of its class: moving pods take the place of one that is done, so that the
-    /// rows of the others do not move; all others stand in the order in which they were taken.
+    /// Assigns a row its slot within its class. In-flight pods reuse the slots of finished ones, so that other rows do
+    /// not move. All other classes are in selection order.
     fn place(&mut self, index: usize, class: Class) {
         let place = if class == Class::Moving {
             self.free_places.pop_first().unwrap_or_else(|| {
@@ -300,17 +300,17 @@ impl Scene {
         self.notices.push_back(Notice { level, message, times: 1 });
     }
 
-    /// The warnings, which are as true after the end.
+    /// The warnings, which still apply after the run ends.
     pub(super) fn warnings(&self) -> impl Iterator<Item = &str> {
         self.notices.iter().filter(|notice| notice.level == Level::Warning).map(|notice| &*notice.message)
     }
 
-    /// The step that is being worked on, or the last one that was.
+    /// The current or last started step.
     pub(super) fn step_now(&self) -> Option<(usize, &StepRow)> {
         self.steps.iter().enumerate().rev().find(|(_, row)| row.phase != StepPhase::Ahead)
     }
 
-    /// Pods of a step that count as done at this moment.
+    /// The number of pods of a step that are currently done.
     pub(super) fn done_now(&self, row: &StepRow) -> usize {
         match row.phase {
             StepPhase::Working => self.tally.get(PodState::Ready),
@@ -318,7 +318,7 @@ impl Scene {
         }
     }
 
-    /// The counts of all pods in words.
+    /// The pod counts by state, as text.
     pub(super) fn counts(&self) -> String {
         let mut parts = vec![self.tally.words_of(self.undo.is_some())];
         if self.not_started > 0 {
@@ -328,8 +328,8 @@ impl Scene {
         parts.join(", ")
     }
 
-    /// At most `most` rows, and the number of those left out by state. All of them in the order in which they were
-    /// taken where they fit; otherwise the failing, waiting and moving ones first.
+    /// At most `most` rows, and the counts of the hidden ones. If all fit, they are in selection order; otherwise
+    /// failing, waiting and in-flight pods come first.
     pub(super) fn shown_rows(&self, most: usize) -> (Vec<&Row>, Tally) {
         if self.rows.len() <= most {
             return (self.rows.iter().collect(), Tally::default());

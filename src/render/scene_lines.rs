@@ -1,7 +1,7 @@
-//! The layout of the live view: a scene as lines that never wrap and are never more than the terminal has.
+//! The layout of the live view, which never wraps or exceeds the terminal height.
 //!
-//! The order is fixed: how far it is, what and where, the steps, a tree of pods, what is waited for, what to know, what Ctrl-C does.
-//! Columns only grow and rows keep their order, so that a reader's eye finds a pod where it was.
+//! The order is fixed: progress, header, steps, pod tree, current wait, notices, Ctrl-C hint. Columns never shrink and
+//! rows keep their order, so that pods are easy to track.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use super::scene::{Head, Row, Scene, StepPhase, StepRow};
 use super::{text, wording};
 use crate::core::rollout::event::Level;
 
-/// How much is left out for the height there is. Depends on the height alone, so that nothing comes and goes.
+/// The level of detail. It depends only on the height, so sections do not flicker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Room {
     Full,
@@ -37,7 +37,7 @@ impl Room {
 #[derive(Clone, Copy, Debug)]
 struct Columns {
     name: usize,
-    /// None where the message would have no room beside it.
+    /// `None` if it would leave no space for the message.
     node: Option<usize>,
 }
 
@@ -45,10 +45,10 @@ struct Columns {
 const TREE: usize = 5;
 /// `7h59m`.
 const AGE: usize = 5;
-/// Less than this and a message says nothing.
+/// The minimum useful message width.
 const LEAST_MESSAGE: usize = 12;
 const WIDEST_NODE: usize = 30;
-/// From this width on a wait is told in one line and what ends it in another; below, it gets two.
+/// From this width, the wait message gets one line instead of two.
 const WIDE: usize = 120;
 
 impl Scene {
@@ -76,7 +76,7 @@ impl Scene {
         lines.iter().map(|line| line.show(width, colored)).collect()
     }
 
-    /// What there is to say before the run is known: whom the workload is waited for. Nothing where nothing is.
+    /// The lines before the run starts: the wait for the lease and any notices.
     fn lines_before(&self, width: usize, room: Room, now: Timestamp) -> Vec<Line> {
         let countdown = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now));
         let mut lines =
@@ -88,7 +88,7 @@ impl Scene {
         lines
     }
 
-    /// `✔ 10% 2/2 · ◌ 25% 1/3 · 50% · 100%`; steps that are over make room for the present one.
+    /// `✔ 10% 2/2 · ◌ 25% 1/3 · 50% · 100%`. Finished steps are elided to keep the current one visible.
     fn bar(&self, width: usize) -> Line {
         let steps = self.steps.iter().map(|row| self.bar_step(row)).collect::<Vec<_>>();
         let now = self.step_now().map_or(0, |(step, _)| step);
@@ -129,7 +129,7 @@ impl Scene {
         marked(look::BAD, Paint::Bad, &words, width, if room == Room::Full { 2 } else { 1 })
     }
 
-    /// The pods that there is room for, and a line for the others.
+    /// The pods that fit, and a summary line for the rest.
     fn tree(&self, width: usize, most: usize, room: Room, now: Timestamp) -> Vec<Line> {
         let columns = self.columns(width);
         let mut lines = Vec::new();
@@ -137,7 +137,7 @@ impl Scene {
             lines.push(column_heads(columns));
         }
         let most = most - lines.len();
-        // The line for the others is needed when a pod is left out and when one was not started.
+        // The summary line covers hidden pods and pods that have not started.
         let rest_line = self.rows.len() > most || self.not_started > 0;
         let (shown, rest) = self.shown_rows(most.saturating_sub(usize::from(rest_line)));
         let last = shown.len().saturating_sub(1);
@@ -184,7 +184,7 @@ impl Scene {
             Room::Full => 3,
             Room::Compact | Room::Tiny => 1,
         };
-        // The newest is told in whole where there is room: it may be long.
+        // The newest notice gets several lines if there is space.
         let most = if room == Room::Full { 3 } else { 1 };
         let shown = self.notices.iter().skip(self.notices.len().saturating_sub(notices)).collect::<Vec<_>>();
         for (at, notice) in shown.iter().enumerate() {
@@ -216,16 +216,16 @@ impl Scene {
         } else if let Some(waiting) = &self.waiting {
             let words = format!("waiting {} {}", text::age_at(waiting.since, now), wording::waiting_for(waiting));
             lines.extend(marked(look::CLOCK, Paint::Attention, &words, width, most));
-            // What ends a wait is of interest when it gets late.
+            // Show the end condition once the wait is running late.
             if wording::is_late(waiting, now) {
-                // The time comes first: it is never the part that is cut off.
+                // The time comes first, so that it is never truncated.
                 let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!("{left}, "));
                 lines.push(Line::new().with(Paint::Plain, format!("  {left}{}", wording::waiting_until(waiting))));
             }
         } else {
             lines.push(Line::new().with(Paint::Moving, look::MOVING).with(Paint::Plain, " working"));
         }
-        // As many lines for every wait: what is below stays where it is.
+        // Use the same height for every wait, so that the lines below do not move.
         lines.resize(first + most + 1, Line::new());
         lines.extend(self.notice_lines(width, room));
         if room != Room::Tiny {
@@ -299,7 +299,7 @@ fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -
     line
 }
 
-/// A symbol and words, in at most `most` lines; what is left over is cut.
+/// A symbol and a message, wrapped and truncated to at most `most` lines.
 fn marked(symbol: &'static str, paint: Paint, words: &str, width: usize, most: usize) -> Vec<Line> {
     let wrapped = text::wrap(words, width.saturating_sub(2), most).into_iter();
     let lines = wrapped.enumerate().map(|(i, words)| {
@@ -318,7 +318,7 @@ mod tests {
     use crate::core::rollout::event::{BegunStep, Event};
     use crate::render::stories::{self, Story};
 
-    /// The scene some seconds after the beginning, and that time.
+    /// The view model `seconds` after the start, and that time.
     fn at(story: &Story, seconds: i64) -> (Scene, Timestamp) {
         let now = story.events[0].0 + SignedDuration::from_secs(seconds);
         let mut scene = Scene::default();
@@ -352,7 +352,7 @@ mod tests {
         #[case] height: usize,
     ) {
         let (scene, now) = at(story, seconds);
-        // As the live view asks: a column and a row stay free.
+        // Like the live view, leave one column and one row free.
         let lines = scene.lines(width - 1, height - 1, now, false).join("\n");
         insta::assert_snapshot!(format!("scene_{name}_{seconds}s_{width}x{height}"), lines);
     }
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_is_taken_up_shows_what_was_done() {
+    fn a_resumed_run_shows_its_earlier_steps() {
         let mut story = Story::begin(5, "10%,25%,50%,100%");
         let Event::Started(started) = &mut story.events[0].1 else { panic!("a story begins with its run") };
         started.begun = vec![BegunStep { pods: 1, passed: true }, BegunStep { pods: 2, passed: false }];
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_is_done_moves_no_other_row() {
+    fn a_finished_pod_moves_no_other_row() {
         let mut story = Story::begin(500, "100%");
         for pod in story.step(0).take(32) {
             story.pod(pod, crate::core::rollout::event::PodState::Pending, "");
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn colours_are_of_the_sixteen_and_never_behind_the_text() {
+    fn only_standard_foreground_colors_are_used() {
         let (scene, now) = at(&stories::rolled_back(), 146);
         let text = scene.lines(139, 39, now, true).join("\n");
         let codes = text.split("\x1b[").skip(1).map(|rest| rest.split('m').next().unwrap());

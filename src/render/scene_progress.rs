@@ -1,4 +1,4 @@
-//! The first line of the live view: where the run is, and how long it may still take.
+//! The first line of the live view: a progress bar and the estimated time left.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -7,7 +7,7 @@ use super::scene::{Scene, StepPhase};
 use super::text;
 use crate::core::rollout::event::PodState;
 
-/// Cells of the bar.
+/// The width of the bar.
 const BAR: usize = 20;
 
 impl Scene {
@@ -35,9 +35,9 @@ impl Scene {
         line
     }
 
-    /// From how long the steps took so far, or take at least. `None` where that says nothing any more.
+    /// Estimates the time left from the mean or minimum step duration. `None` if no estimate is meaningful.
     fn run_left(&self, now: Timestamp) -> Option<SignedDuration> {
-        // Nobody knows when a node will have room.
+        // The end of a deferral is unpredictable.
         let is_deferred = self.tally.get(PodState::Deferred) > 0;
         if self.undo.is_some() || self.result.is_some() || is_deferred {
             return None;
@@ -66,7 +66,7 @@ impl Scene {
     }
 }
 
-/// A guess needs no seconds, and words that stay are easier to read.
+/// Rounds an estimate to minutes, which also keeps the text stable.
 fn roughly(time: SignedDuration) -> String {
     match time.as_secs() {
         ..60 => "less than a minute".to_owned(),

@@ -1,12 +1,11 @@
-//! A writer that cannot be broken: a reader that went away ends the writing, quietly; any other error is kept.
+//! An infallible writer. `BrokenPipe` ends the output silently; any other error is kept for later.
 
 use std::io::{self, Write};
 
-/// Where a reporter writes. Reporters never fail in the middle of a run: what was written to whom matters less than the
-/// pods that are on their way.
+/// A reporter's output. Write errors must not interrupt a run that has resizes in flight.
 pub struct Sink {
     to: Box<dyn Write + Send>,
-    /// Nothing is written any more.
+    /// Further writes are dropped.
     closed: bool,
     error: Option<io::Error>,
 }
@@ -16,7 +15,7 @@ impl Sink {
         Self { to, closed: false, error: None }
     }
 
-    /// Writes and flushes `text`: a line that sits in a buffer is no progress.
+    /// Writes and flushes `text`, so that progress is visible immediately.
     pub fn put(&mut self, text: &str) {
         if self.closed || text.is_empty() {
             return;
@@ -29,7 +28,7 @@ impl Sink {
         }
     }
 
-    /// The error that ended the writing, once; `BrokenPipe` is none.
+    /// Takes the error that ended the output, other than `BrokenPipe`.
     pub fn finish(&mut self) -> io::Result<()> {
         self.error.take().map_or(Ok(()), Err)
     }
@@ -51,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_left_is_no_error() {
+    fn a_broken_pipe_is_not_an_error() {
         let mut sink = Sink::new(Box::new(Broken(io::ErrorKind::BrokenPipe)));
         sink.put("one\n");
         sink.put("two\n");
@@ -59,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_told_at_the_end() {
+    fn a_full_disk_is_reported_by_finish() {
         let mut sink = Sink::new(Box::new(Broken(io::ErrorKind::StorageFull)));
         sink.put("one\n");
         assert_eq!(sink.finish().unwrap_err().kind(), io::ErrorKind::StorageFull);

@@ -8,7 +8,7 @@ use crate::core::journal::{Run, Stage};
 use crate::core::lock::readable;
 use crate::core::status::{Operator, PodStatus, Status, command, ending_word, state_since, state_word, step_of};
 
-/// The whole picture: no pod is left out.
+/// The full status, including every pod.
 pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
     let status = view.status;
     let fields = json!({

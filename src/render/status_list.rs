@@ -14,7 +14,7 @@ use crate::core::workload::WorkloadRef;
 
 /// A record, or why it cannot be read.
 pub struct Listed {
-    /// Where several clusters were asked.
+    /// Set when several contexts are listed.
     pub context: Option<String>,
     pub workload: WorkloadRef,
     pub record: Result<Record, String>,
@@ -36,14 +36,14 @@ const COLUMNS: &[Column] = &[
     Column::new("NEXT"),
 ];
 
-/// What a line gives up first where the terminal is narrow.
+/// The columns to truncate on a narrow terminal, in order.
 const CUTS: [(usize, Cut); 5] = [(8, Cut::End), (2, Cut::Middle), (1, Cut::Middle), (0, Cut::Middle), (5, Cut::End)];
 
-/// The rows as a table; `all` names the namespaces too, as kubectl does with `-A`.
+/// Renders the table. `all` adds the namespace, like kubectl's `-A`.
 pub fn table(listed: &[Listed], all: bool, wide: bool, columns: usize, now: Timestamp) -> String {
     let columns = if wide { usize::MAX } else { columns };
     let mut page = Page::new(columns);
-    // A reason is longer than a column: where there is an edge it stands below.
+    // An error does not fit in a column, so it goes below the table when the width is limited.
     let below = columns != usize::MAX;
     let mut table = Table::new(COLUMNS, wide);
     for one in listed {
@@ -51,7 +51,7 @@ pub fn table(listed: &[Listed], all: bool, wide: bool, columns: usize, now: Time
         let dash = || "-".to_owned();
         let context = one.context.clone().unwrap_or_else(dash);
         let namespace = if all { one.workload.namespace.clone() } else { dash() };
-        // Namespaces need the room.
+        // STEP gives up its space to NAMESPACE.
         let step = if all && !wide { dash() } else { step };
         table.row([context, namespace, workload, run, revision, state, step, pods, holder, age, next]);
     }
@@ -110,7 +110,7 @@ fn who(identity: &str) -> String {
     readable.split(" (pid").next().unwrap_or_default().to_owned()
 }
 
-/// Pods that have the new values, or are on their way there.
+/// Pods that have the new values or are being resized.
 fn changed(run: &Run) -> usize {
     match &run.stage {
         Stage::Ended {

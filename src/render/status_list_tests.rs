@@ -1,4 +1,4 @@
-//! The list of records.
+//! Tests of the record list.
 
 use super::*;
 use crate::render::pictures::{self, Scribe};

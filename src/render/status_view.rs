@@ -23,16 +23,16 @@ use crate::core::status::{
     verb_to_keep,
 };
 
-/// Everything that is shown of a workload.
+/// The inputs for rendering a workload's status.
 pub struct StatusView<'a> {
     pub context: Option<&'a str>,
     pub status: &'a Status,
     pub now: Timestamp,
 }
 
-/// Pods of a table without `-o wide`.
+/// Maximum pod rows without `-o wide`.
 const MOST_ROWS: usize = 40;
-/// Pods named in a sentence.
+/// Maximum pod names in a message.
 const NAMED: usize = 3;
 
 const COLUMNS: &[Column] = &[
@@ -49,7 +49,7 @@ const COLUMNS: &[Column] = &[
     Column::wide("MESSAGE"),
 ];
 
-/// Where there are several values, they have a table of their own.
+/// The pod columns when several values are shown in a separate table.
 const SHORT_COLUMNS: &[Column] =
     &[Column::new("NAME"), Column::new("STEP"), Column::new("STATE"), Column::new("AGE"), Column::new("MESSAGE")];
 
@@ -64,10 +64,10 @@ const VALUE_COLUMNS: &[Column] = &[
     Column::new("PODS"),
 ];
 
-/// After a value that a replacement of the pod would not have.
+/// Marks a value that a replacement pod would not have.
 const LOST: char = '*';
 
-/// The status for people, in lines of at most `columns`.
+/// The human-readable status, at most `columns` wide.
 pub fn table(view: &StatusView<'_>, wide: bool, columns: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { columns });
     head(view, &mut page);
@@ -105,7 +105,7 @@ fn head(view: &StatusView<'_>, page: &mut Page) {
     page.field("held by", &holder(&status.operator, view.now));
 }
 
-/// Who works on it, for how long, and whether that can be believed.
+/// The lease holder, how long it has held the lease, and whether the lease has expired.
 pub fn holder(operator: &Operator, now: Timestamp) -> String {
     match operator {
         Operator::Nobody => "nobody".to_owned(),
@@ -166,12 +166,12 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     page.fields("next", &next.collect::<Vec<_>>());
 }
 
-/// Its template is being changed, and nobody has let the workload go yet.
+/// Whether the workload is still paused for an adoption.
 pub(super) fn is_held(status: &Status, run: &Run) -> bool {
     !status.is_free && !run.is_ended() && matches!(run.adoption, Some(Progress::Begun(_)))
 }
 
-/// There is nothing to be done to a workload that is gone.
+/// The suggested next verbs. A deleted workload has only its history.
 pub(super) fn verbs(status: &Status, run: &Run) -> Vec<&'static str> {
     match (&status.gone, status.is_overwritten()) {
         (Some(_), _) => vec!["history"],
@@ -186,7 +186,7 @@ pub(super) fn verbs(status: &Status, run: &Run) -> Vec<&'static str> {
     }
 }
 
-/// The state in a sentence: the step and its pods, since when, and why nobody works on it.
+/// The state line: the step and its pods, its age, and the reason if no process is running.
 fn state(view: &StatusView<'_>, run: &Run) -> String {
     let since = text::age_at(state_since(run, &view.status.operator), view.now);
     let word = wording::short(state_word(run, &view.status.operator));
@@ -280,7 +280,7 @@ fn own_words(own: &Resources) -> String {
     own.present().map(|(key, value)| format!("{key} {}", key.show(value))).collect::<Vec<_>>().join(", ")
 }
 
-/// What pods ask for and may use as a whole, once for all that are alike.
+/// The distinct pod-level resources, with their pod counts.
 fn whole(status: &Status) -> Vec<String> {
     let mut counts = BTreeMap::<Resources, usize>::new();
     for pod in status.pods.iter().filter(|pod| !pod.own.is_empty()) {
@@ -293,7 +293,7 @@ fn value_name((container, key): &(String, Key)) -> String {
     format!("{} {key}", text::clean(container))
 }
 
-/// All of them where they fit; otherwise the failing, waiting and moving ones first.
+/// Splits the pods into shown and hidden. If not all fit, failing, waiting and in-flight pods come first.
 fn rows(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
     if wide || pods.len() <= MOST_ROWS {
         return (pods.iter().collect(), Vec::new());
@@ -350,7 +350,7 @@ fn shown(key: Key, value: Option<u64>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| key.show(value))
 }
 
-/// Each value, in each combination that occurs, with the number of pods that have it.
+/// One row per value and distinct combination, with its pod count.
 fn values_table(status: &Status, page: &mut Page) {
     let mut table = Table::new(VALUE_COLUMNS, false);
     for (at, (container, key)) in status.values.iter().enumerate() {
@@ -380,7 +380,7 @@ fn values_table(status: &Status, page: &mut Page) {
     }
 }
 
-/// What the kubelet or the API server said, once, with the pods it is about.
+/// Each distinct kubelet or API server message, with its pods.
 fn messages(status: &Status, page: &mut Page) {
     let mut groups = BTreeMap::<(&'static str, &str), Vec<&str>>::new();
     for pod in &status.pods {

@@ -1,4 +1,4 @@
-//! Status at 11 and 500 pods.
+//! Tests of the status view with 11 and 500 pods.
 
 use rstest::rstest;
 
@@ -21,7 +21,7 @@ fn show(status: &Status, now: Timestamp, wide: bool, columns: usize) -> String {
 #[case("two_11x80", 11, pictures::TWO, false, 80)]
 #[case("two_11x140", 11, pictures::TWO, false, 140)]
 #[case("two_11_wide", 11, pictures::TWO, true, 80)]
-fn a_run_at_work(
+fn an_active_run(
     #[case] name: &str,
     #[case] pods: usize,
     #[case] target: &[(&str, &str)],
@@ -39,7 +39,7 @@ fn a_run_at_work(
 }
 
 #[test]
-fn an_interrupted_run_says_what_to_do() {
+fn an_interrupted_run_suggests_next_commands() {
     let (mut scribe, pods) = pictures::deferred(11, pictures::ONE);
     scribe.write(vec![Entry::Stopped(Stop::Interrupted { signal: 2 })]);
     let now = pictures::at(scribe.now + 300);
@@ -48,7 +48,7 @@ fn an_interrupted_run_says_what_to_do() {
 }
 
 #[test]
-fn a_validated_run_says_that_nothing_keeps_it() {
+fn a_validated_run_is_shown_as_not_persisted() {
     let (mut scribe, mut pods) = (Scribe::new(), pictures::pods(3));
     scribe.start('3', pictures::TWO, 3, None);
     scribe.step(0, &pods, 3);
@@ -56,14 +56,14 @@ fn a_validated_run_says_that_nothing_keeps_it() {
     for pod in &mut pods[..2] {
         pictures::bring_to_target(pod, pictures::TWO);
     }
-    // One was replaced since: born from the template.
+    // One pod has since been replaced from the template.
     pods[2].uid = crate::core::pod::PodUid::new("another");
     let now = pictures::at(scribe.now + 3600);
     let status = pictures::picture(scribe.record, pods, Operator::Nobody, now);
     insta::assert_snapshot!("status_validated", show(&status, now, false, 80));
 }
 
-/// Values of an earlier run can be kept once the last one is undone, and not before.
+/// An earlier run's values can be persisted only once the last run is fully rolled back.
 #[test]
 fn a_rollback_that_is_incomplete_is_finished_first() {
     let cause = || Cause::Asked { by: "ana@laptop".into() };
@@ -87,7 +87,7 @@ fn a_rollback_that_is_incomplete_is_finished_first() {
 }
 
 #[test]
-fn without_a_record_the_drift_is_shown_all_the_same() {
+fn drift_is_shown_without_a_record() {
     let mut pods = pictures::pods(3);
     pictures::bring_to_target(&mut pods[1], pictures::ONE);
     let now = pictures::at(100);
@@ -114,7 +114,7 @@ fn json_names_every_pod_with_its_values() {
 }
 
 #[test]
-fn a_template_that_lost_the_values_again_is_told_of() {
+fn an_overwritten_template_is_reported() {
     let (mut scribe, mut pods) = (Scribe::new(), pictures::pods(3));
     pictures::failed(&mut scribe, &pods[..1]);
     scribe.start('3', pictures::ONE, 3, None);

@@ -1,4 +1,4 @@
-//! Runs as they go in practice, told as events: what the readers are tested with.
+//! Realistic event sequences for testing reporters.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
@@ -18,7 +18,7 @@ use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::core::share::{Share, Steps};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-/// Events with their times, and where the story stands.
+/// Builds a sequence of timestamped events.
 pub struct Story {
     pub events: Vec<(Timestamp, Event)>,
     now: Timestamp,
@@ -27,7 +27,7 @@ pub struct Story {
     states: Vec<(PodState, String)>,
 }
 
-/// What is told first when the workload is held by somebody who may have died.
+/// The first event when the lease is held by a process that may have died.
 pub fn held_by(holder: &str, now: Timestamp) -> Event {
     let reason = WaitReason::Holder { workload: workload().to_string(), holder: holder.to_owned() };
     Event::Waiting { on: Some(WaitingOn { reason, since: now, until: Some(now + SignedDuration::from_secs(60)) }) }
@@ -124,7 +124,7 @@ impl Story {
         self.say(Event::Waiting { on });
     }
 
-    /// A whole step that goes well.
+    /// A successful step, up to its pause.
     pub fn good_step(&mut self, step: usize) {
         let pods = self.step(step);
         let first = Self::name(pods.start);
@@ -198,7 +198,7 @@ pub fn healthy() -> Story {
     story
 }
 
-/// The second step waits for room on a node, and then the operator presses Ctrl-C.
+/// The second step is Deferred, and then the user presses Ctrl-C.
 pub fn deferred() -> Story {
     let mut story = Story::begin(11, "10%,25%,50%,100%");
     story.good_step(0);
@@ -215,7 +215,7 @@ pub fn deferred() -> Story {
     story
 }
 
-/// The third step meets a node that can never hold it; everything goes back. Its message tries to paint the terminal.
+/// The third step is Infeasible and the run rolls back. The message contains terminal escapes.
 pub fn rolled_back() -> Story {
     let mut story = Story::begin(11, "10%,25%,50%,100%");
     for step in 0..2 {
@@ -273,7 +273,7 @@ pub fn many(pods: usize) -> Story {
     story
 }
 
-/// As many, and all is well in the end.
+/// Many pods, ending successfully.
 pub fn many_ended(pods: usize) -> Story {
     let mut story = Story::begin(pods, "10%,100%");
     for step in 0..2 {
@@ -312,7 +312,7 @@ fn revision() -> Revision {
     Revision::of(&Recommendation::new(workload(), target()).unwrap())
 }
 
-/// A writer whose text can be looked at afterwards.
+/// A shared in-memory writer.
 #[derive(Clone, Default)]
 pub struct Paper(Arc<Mutex<Vec<u8>>>);
 
@@ -332,7 +332,7 @@ impl Write for Paper {
     }
 }
 
-/// Tells a story with a tick every second.
+/// Replays the events into a reporter, with a tick every second.
 pub fn tell(story: &Story, reporter: &mut dyn Reporter) {
     let mut now = story.events[0].0;
     for (at, event) in &story.events {

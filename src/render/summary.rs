@@ -1,6 +1,6 @@
-//! The last words: a block that names context, namespace, workload, run, counts, outcome and the next commands.
+//! The final summary of a run: context, namespace, workload, run, pod counts, outcome and next commands.
 //!
-//! It is the result, so it goes to stdout; it says everything again, because what was above it may have scrolled away.
+//! It is the result, so it goes to stdout. It is self-contained, because the progress output may have scrolled away.
 
 use std::fmt::Write as _;
 use std::io;
@@ -18,14 +18,14 @@ use crate::core::rollout::event::{Event, PodState, Started};
 use crate::core::rollout::outcome::{Conclusion, PodResult, RunResult, Stop};
 use crate::core::share::Share;
 
-/// Says nothing until the result, and then all of it.
+/// A reporter that prints only on the result event.
 pub struct Summary {
     to: Sink,
     colored: bool,
     began: Option<Began>,
 }
 
-/// What the result does not carry.
+/// Data from the start event that the result lacks.
 struct Began {
     at: Timestamp,
     context: Option<String>,
@@ -34,11 +34,11 @@ struct Began {
     eligible: usize,
 }
 
-/// Pods named one by one where something is wrong with them; more are counted.
+/// Maximum pods listed when some have problems. The rest are counted.
 const NAMED: usize = 20;
-/// The same where all is well.
+/// Maximum pods listed otherwise.
 const SHOWN: usize = 12;
-/// Columns of what a line is about.
+/// The width of the label column.
 const LABEL: usize = 16;
 
 impl Summary {
@@ -98,13 +98,13 @@ fn field(name: &'static str, value: String) -> Line {
     Line::new().with(Paint::Faint, text::pad(&format!("  {name}"), LABEL)).with(Paint::Plain, value)
 }
 
-/// What a failure means for the next try.
+/// The notice that the revision was denied.
 fn denied(result: &RunResult) -> Option<String> {
     let is_denied = result.conclusion.cause().is_some_and(Cause::denies);
     is_denied.then(|| "These values are refused here until somebody allows them.".to_owned())
 }
 
-/// What pods get that are born from now on.
+/// The values that new pods will get.
 fn new_pods(result: &RunResult) -> Option<String> {
     if !result.kept_again.is_empty() {
         let again = wording::plainly(&result.kept_again);
@@ -115,7 +115,7 @@ fn new_pods(result: &RunResult) -> Option<String> {
     (!result.born_with.is_empty()).then(|| format!("New pods{still} get {}.", wording::plainly(&result.born_with)))
 }
 
-/// Pods of others that are gone for this run. A cause that names them says enough.
+/// The preempted pods, unless the cause already lists them.
 fn made_room(result: &RunResult) -> Option<String> {
     let is_cause = matches!(result.conclusion.cause(), Some(Cause::Displaces { .. }));
     let pods = Some(&result.preempted).filter(|pods| !pods.is_empty() && !is_cause)?;
@@ -130,7 +130,7 @@ fn pods(result: &RunResult) -> String {
     }
 }
 
-/// The pods with what they had and have, those first that are not as they should be, each with its whole reason.
+/// The pods with their old and new values. Pods with problems come first, with their full message.
 fn pod_lines(result: &RunResult) -> Vec<Line> {
     let class = |pod: &PodResult| Look::of(pod.state, false).class;
     let mut pods = result.pods.iter().filter(|pod| class(pod) != Class::Gone).collect::<Vec<_>>();
@@ -142,7 +142,7 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
         let look = Look::of(pod.state, false);
         let words = match pod.state {
             PodState::Ready if !pod.before.is_empty() => wording::brief_change(&pod.before, &result.target),
-            // It may never have had others: the API server refuses some.
+            // The API server may have rejected the patch, so the pod may never have changed.
             PodState::Restored if !pod.before.is_empty() => {
                 match &*change::cell(&common(&pod.before, &result.target), &[]) {
                     "" => wording::state_and_message(pod.state, false, &pod.message),

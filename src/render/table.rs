@@ -1,4 +1,5 @@
-//! Tables as kubectl prints them: no lines, upper-case heads, a gap of at least two spaces, so that `awk` can read them.
+//! kubectl-style tables: no borders, upper-case headers, and at least two spaces between columns, so `awk` can parse
+//! them.
 
 use std::fmt;
 
@@ -24,7 +25,7 @@ pub enum Shown {
     Always,
     /// With `-o wide` only.
     Wide,
-    /// Where a row has a value for it.
+    /// Only if some row has a value.
     Filled,
 }
 
@@ -42,22 +43,22 @@ impl Column {
     }
 }
 
-/// What a cell gives up where a line would be too wide.
+/// Where to truncate a cell when the line is too wide.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
     End,
-    /// For names, which differ in their last letters.
+    /// For names, which differ in their suffix.
     Middle,
 }
 
-/// Between two columns.
+/// The spaces between columns.
 const GAP: u16 = 2;
 /// Rows per comfy-table, which formats all its rows before it returns a line: 25 MB for 10,000.
 const CHUNK: usize = 256;
-/// Less than this and a cell says nothing.
+/// The minimum useful cell width.
 const LEAST: usize = 8;
 
-/// What kubectl prints for a value that is not there.
+/// kubectl's placeholder for a missing value.
 const NONE: &str = "<none>";
 
 impl Table {
@@ -65,15 +66,16 @@ impl Table {
         Self { columns, wide, rows: Vec::new() }
     }
 
-    /// A cell for each column, those of `-o wide` too. Cells are made safe here; an empty one becomes `<none>`.
+    /// Adds a row with a cell for every column, including wide ones. Cells are sanitized, and empty ones become
+    /// `<none>`.
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.columns.len(), "a cell for each column");
         let safe = |cell: String| if cell.is_empty() { NONE.to_owned() } else { text::clean(&cell).into_owned() };
         self.rows.push(cells.into_iter().map(safe).collect());
     }
 
-    /// Cuts cells until no line is wider than `columns`: those of the first named column, then those of the next. None is
-    /// cut below `LEAST`, so that a terminal that is too narrow wraps rather than shows nothing.
+    /// Truncates the given columns, in order, until the table fits in `columns`. No cell shrinks below `LEAST`, so a
+    /// very narrow terminal wraps instead.
     pub fn fit(&mut self, columns: usize, cuts: &[(usize, Cut)]) {
         for (index, cut) in cuts {
             let visible = self.visible().collect::<Vec<_>>();
@@ -113,7 +115,7 @@ impl Table {
 }
 
 impl fmt::Display for Table {
-    /// Lines that end in a newline; the heads alone where there is no row.
+    /// Newline-terminated lines. An empty table prints only its header.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let widths = self.visible().map(|index| (index, self.column_width(index))).collect::<Vec<_>>();
         let heads = [self.columns.iter().map(|column| column.head.to_owned()).collect()];
@@ -191,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn no_row_leaves_the_heads() {
+    fn an_empty_table_prints_its_header() {
         assert_eq!(Table::new(COLUMNS, false).to_string(), "POD  STATE  MESSAGE\n");
     }
 }

@@ -1,6 +1,6 @@
-//! Small pieces of text: what came from the cluster made safe, text fitted to a width, ages, times and plurals.
+//! Text helpers: sanitizing, truncation, wrapping, ages, times and plurals.
 //!
-//! Nothing here knows an event or a colour.
+//! Independent of events and styles.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -8,14 +8,13 @@ use std::fmt::Write as _;
 use jiff::{SignedDuration, Timestamp};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-/// What stands for the part that was cut off. One column wide.
+/// The truncation marker. One column wide.
 pub const ELLIPSIS: &str = "…";
 
-/// `text` with every character that could move the cursor, hide, reorder or join what is beside it written as a
-/// visible escape: control characters (C0 and C1, so ESC, CR, newline), and everything without a width of its own
-/// (bidirectional overrides, zero-width characters, combining marks, variation selectors, tags).
+/// Escapes every character that could move the cursor or hide, reorder or join text: C0 and C1 controls (including ESC,
+/// CR and newline) and all zero-width characters (bidirectional overrides, combining marks, variation selectors, tags).
 ///
-/// Names and messages in a cluster can be written by people who have fewer rights than the reader.
+/// Names and messages in a cluster may come from users with fewer permissions than the reader.
 pub fn clean(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_plain) {
         return Cow::Borrowed(text);
@@ -38,8 +37,7 @@ pub fn clean(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// JSON with every character that a terminal could obey written as `\uXXXX`, which means the same. (serde escapes C0
-/// only.)
+/// Escapes the same characters in JSON as `\uXXXX`, which preserves the value. serde escapes only C0.
 pub fn json(text: &str) -> Cow<'_, str> {
     if text.chars().all(|c| c == '\n' || is_plain(c)) {
         return Cow::Borrowed(text);
@@ -58,17 +56,17 @@ pub fn json(text: &str) -> Cow<'_, str> {
 }
 
 fn is_plain(c: char) -> bool {
-    // The soft hyphen has a width in the tables and is invisible in most terminals; the two separators end a line in
-    // some readers of logs.
+    // The soft hyphen has a nominal width but is invisible in most terminals. The two separators break lines in some
+    // log viewers.
     !matches!(c, '\u{ad}' | '\u{2028}' | '\u{2029}') && c.width().is_some_and(|columns| columns > 0)
 }
 
-/// Columns that `text` takes in a terminal.
+/// The display width of `text`.
 pub fn width(text: &str) -> usize {
     text.width()
 }
 
-/// `text`, or as much of its beginning as fits into `columns` with an ellipsis.
+/// Truncates `text` to `columns`, with an ellipsis at the end.
 pub fn fit(text: &str, columns: usize) -> Cow<'_, str> {
     if width(text) <= columns {
         return Cow::Borrowed(text);
@@ -81,7 +79,7 @@ pub fn fit(text: &str, columns: usize) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// `text`, or its two ends with an ellipsis between them: the pods of a workload differ in their last letters.
+/// Truncates `text` in the middle, because the pods of a workload differ in their suffix.
 pub fn fit_middle(text: &str, columns: usize) -> Cow<'_, str> {
     if width(text) <= columns {
         return Cow::Borrowed(text);
@@ -96,7 +94,7 @@ pub fn fit_middle(text: &str, columns: usize) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// `text` in at most `most` lines of `columns`, broken between words where that is possible. The last one is cut.
+/// Word-wraps `text` into at most `most` lines of `columns`, truncating the last.
 pub fn wrap(text: &str, columns: usize, most: usize) -> Vec<Cow<'_, str>> {
     let mut lines = Vec::new();
     let mut rest = text;
@@ -118,19 +116,17 @@ pub fn wrap(text: &str, columns: usize, most: usize) -> Vec<Cow<'_, str>> {
     lines
 }
 
-/// Sentences in lines of at most `columns`, broken between words. A line that is indented is there to be copied and stays
-/// whole.
+/// Word-wraps each line to `columns`. Indented lines are meant to be copied and are left intact.
 pub fn flow(text: &str, columns: usize) -> String {
     let line = |line: &str| if line.starts_with(' ') { line.to_owned() } else { fold(line, columns) };
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Where the values of a summary begin.
+/// The maximum column at which a field's value starts.
 const VALUES: usize = 13;
 
-/// One line in lines of at most `columns`, broken between words, those after the first one indented like the value that it
-/// shows. May have colours. What is to be copied is never broken, a long word neither: a terminal that breaks it itself gives
-/// it back whole.
+/// Word-wraps one line, which may be colored, with a hanging indent at its value. Commands and long words are never
+/// broken, since a terminal's own wrapping keeps them copyable.
 pub fn fold(line: &str, columns: usize) -> String {
     let indent = indent(line);
     let (mut out, mut used) = (String::with_capacity(line.len()), 0);
@@ -148,14 +144,13 @@ pub fn fold(line: &str, columns: usize) -> String {
     out
 }
 
-/// Whole lines in lines of at most `columns`. One with a command is to be copied: a terminal breaks it without a new line in the
-/// middle.
+/// Applies `fold` to each line, except lines with a command, which must stay copyable.
 pub fn fold_lines(text: &str, columns: usize) -> String {
     let line = |line: &str| if line.contains("  kubectl ") { line.to_owned() } else { fold(line, columns) };
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Where the value begins that a line shows, if it shows one; the words after its symbol.
+/// The column at which the line's value starts, after any label and symbol.
 fn indent(line: &str) -> usize {
     let plain = parts(line).collect::<String>();
     let ends =
@@ -166,7 +161,7 @@ fn indent(line: &str) -> usize {
     if has_symbol { value + 2 } else { value }
 }
 
-/// The words of a line, each with the blanks before it. A command is one, and so is what stands between backticks.
+/// Splits a line into words with their leading spaces. A command or a span in backticks counts as one word.
 fn words(line: &str) -> Vec<&str> {
     let (mut words, mut from, mut is_quoted, mut last) = (Vec::new(), 0, false, ' ');
     for (at, c) in line.char_indices() {
@@ -186,12 +181,12 @@ fn words(line: &str) -> Vec<&str> {
     words
 }
 
-/// Columns of a text that may have colours.
+/// The display width of text that may be colored.
 fn visible(text: &str) -> usize {
     parts(text).map(width).sum()
 }
 
-/// What there is between colours.
+/// The text between color sequences.
 fn parts(text: &str) -> impl Iterator<Item = &str> {
     let mut is_first = true;
     text.split('\x1b').map(move |part| {
@@ -200,7 +195,7 @@ fn parts(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// `text` filled up with spaces to `columns`.
+/// Pads `text` with spaces to `columns`.
 pub fn pad(text: &str, columns: usize) -> String {
     let mut out = text.to_owned();
     out.extend(std::iter::repeat_n(' ', columns.saturating_sub(width(text))));
@@ -230,7 +225,7 @@ fn tail(text: &str, columns: usize) -> &str {
 }
 
 /// A duration as kubectl prints ages (`k8s.io/apimachinery/pkg/util/duration.HumanDuration`): `12s`, `3m10s`, `2h`.
-/// Less than nothing, as when two clocks differ, is `0s`.
+/// A negative duration, as from clock skew, is `0s`.
 pub fn age(duration: SignedDuration) -> String {
     let seconds = duration.as_secs().max(0);
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
@@ -250,14 +245,14 @@ pub fn age(duration: SignedDuration) -> String {
     }
 }
 
-/// The age at `now` of what began at `since`.
+/// The formatted time from `since` to `now`.
 pub fn age_at(since: Timestamp, now: Timestamp) -> String {
     age(now.duration_since(since))
 }
 
 /// RFC 3339, UTC, whole seconds.
 pub fn time(at: Timestamp) -> String {
-    // The fraction is cut, not rounded: a line is never dated after what it says.
+    // Truncate rather than round, so that a timestamp is never in the future.
     let whole = Timestamp::from_second(at.as_second()).unwrap_or(at);
     format!("{whole:.0}")
 }

@@ -1,6 +1,6 @@
-//! Sentences that more than one reader says: what changes, what is waited for, how a run ended.
+//! Messages shared by the reporters: changes, waits and outcomes.
 //!
-//! Everything returned here is clean (`text::clean`).
+//! Every returned string is sanitized (`text::clean`).
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -16,18 +16,18 @@ use crate::core::rollout::outcome::{Conclusion, Ending, OldValues, RunResult, St
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::core::share::{Share, left_out};
 
-/// `app: requests.cpu 100m → 250m, limits.memory 256Mi`, a line for each container: from what the pods have to what the
-/// recommendation wants. A value that all of them have already stands alone; `before` has each distinct block once.
+/// One line per container, such as `app: requests.cpu 100m → 250m, limits.memory 256Mi`. An unchanged value has no
+/// arrow. `before` has the distinct baselines.
 pub fn changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
     in_words(target, before, |old, new| format!("{old} {arrow} {new}"))
 }
 
-/// The same the other way round: from what the recommendation wanted to what the pods had.
+/// The same in reverse, for a rollback.
 pub fn changes_back(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
     in_words(target, before, |old, new| format!("{new} {arrow} {old}"))
 }
 
-/// What this process does to the pods of a run.
+/// The change that this process makes: forward, or in reverse for a rollback.
 pub fn changes_of(started: &Started, arrow: &str) -> Vec<String> {
     let words = if started.undoes { changes_back } else { changes };
     words(&started.target, &started.before, arrow)
@@ -46,7 +46,7 @@ fn in_words(
     target.iter().map(line).collect()
 }
 
-/// More different values than this are not spelled out.
+/// Maximum distinct old values listed.
 const MOST_VALUES: usize = 3;
 
 fn change(key: Key, value: u64, had: &[&Resources], words: impl Fn(&str, &str) -> String) -> String {
@@ -71,7 +71,7 @@ pub fn values(resources: &ContainerResources) -> String {
     text::clean(&words(resources)).into_owned()
 }
 
-/// Refusals with the same code told together: `2 pods are not eligible (qos-class): web-1, web-2: …`.
+/// One line per ineligibility code: `2 pods are not eligible (qos-class): web-1, web-2: …`.
 pub fn refusals(refused: &[RefusedPod]) -> Vec<String> {
     let mut codes = refused.iter().map(|pod| pod.code).collect::<Vec<_>>();
     codes.sort_unstable();
@@ -86,7 +86,7 @@ pub fn refusals(refused: &[RefusedPod]) -> Vec<String> {
     codes.into_iter().map(line).collect()
 }
 
-/// `for …`, without how long.
+/// `for …`, without the duration.
 pub fn waiting_for(waiting: &WaitingOn) -> String {
     format!("for {}", text::clean(&waiting.reason.to_string()))
 }
@@ -96,7 +96,7 @@ pub fn waiting_until(waiting: &WaitingOn) -> String {
     format!("until {}", waiting.reason.ends_when())
 }
 
-/// `1 pod must stay ready for 10s (3s left)`: a wait that is a countdown needs no second sentence.
+/// The message of a wait that is a plain countdown: `1 pod must stay ready for 10s (3s left)`.
 pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
     let what = match &waiting.reason {
         WaitReason::StayingReady { pods, min_ready } => {
@@ -113,25 +113,25 @@ pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
     Some(format!("{what}{left}"))
 }
 
-/// `3s left` where the end is known, `at most 4m59s more` where it is the latest. Rounded up, so that it and the age add
-/// up to the whole wait.
+/// `3s left` for a known end, or `at most 4m59s more` for a timeout. Rounded up, so that it and the age add up to the
+/// total.
 pub fn time_left(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
     let left = waiting.until?.duration_since(now) + SignedDuration::from_millis(999);
     let left = text::age(left);
     Some(if waiting.reason.has_limit() { format!("at most {left} more") } else { format!("{left} left") })
 }
 
-/// Whether half of the longest wait has passed.
+/// Whether half of the timeout has elapsed.
 pub fn is_late(waiting: &WaitingOn, now: Timestamp) -> bool {
     waiting.until.is_none_or(|until| now.duration_since(waiting.since) * 2 >= until.duration_since(waiting.since))
 }
 
-/// Who started what, when: `run 3, revision 3f9a2c01de`.
+/// `run 3, revision 3f9a2c01de`.
 pub fn run_and_revision(started: &Started) -> String {
     format!("run {}, revision {}", started.run, started.revision)
 }
 
-/// What a rollback was seen to do: only what is known.
+/// Describes only what the rollback was observed to restore.
 fn seen_back(result: &RunResult) -> String {
     let restored = result.pods.iter().any(|pod| !matches!(pod.state, PodState::Gone | PodState::Foreign));
     match (result.pods.is_empty(), restored) {
@@ -149,7 +149,7 @@ fn seen_back(result: &RunResult) -> String {
     }
 }
 
-/// Old values that a reader would not look for: those of the template need no words.
+/// The restored values that differ from the template.
 fn old_values(result: &RunResult) -> String {
     let all = result.pods.iter().filter(|pod| pod.is_back()).count();
     let one = |old: &OldValues| {
@@ -161,10 +161,10 @@ fn old_values(result: &RunResult) -> String {
     if told.is_empty() { String::new() } else { format!(" ({})", told.join("; ")) }
 }
 
-/// Pods that "every pod" does not mean, with the words for them.
+/// The states that "every pod" excludes, with their labels.
 const LEFT: &[(PodState, &str)] = &[(PodState::Foreign, "that somebody else changed"), (PodState::Skipped, "left out")];
 
-/// A pod that is gone was not seen back; a validated run does not care: its place was taken.
+/// A deleted pod was not observed as restored. A validated run ignores it, because it was substituted.
 const GONE: &[(PodState, &str)] = &[(PodState::Gone, "gone")];
 
 fn except(result: &RunResult, named: &[(PodState, &str)]) -> String {
@@ -179,7 +179,7 @@ fn except(result: &RunResult, named: &[(PodState, &str)]) -> String {
 
 /// `11 pods now have 250m CPU`.
 fn now_have(result: &RunResult, more: &str) -> String {
-    // An adoption of what the pods had touches none.
+    // Adopting the pods' existing values touches no pod.
     if result.pods.is_empty() {
         return format!("the pods have {}{more}", plainly(&result.target));
     }
@@ -192,7 +192,7 @@ fn now_have(result: &RunResult, more: &str) -> String {
     format!("{} now {verb} {}{more}{except}", text::plural(pods, "pod"), plainly(&result.target))
 }
 
-/// `cpu 100m → 250m, memory limit 128Mi → 256Mi`: of one pod, from what it had to what it has.
+/// One pod's change: `cpu 100m → 250m, memory limit 128Mi → 256Mi`.
 pub fn brief_change(had: &ContainerResources, has: &ContainerResources) -> String {
     let value = |block: Option<&Resources>, key: Key| {
         block.and_then(|block| block.get(key)).map_or_else(|| "none".to_owned(), |value| key.show(value))
@@ -209,7 +209,7 @@ pub fn brief_change(had: &ContainerResources, has: &ContainerResources) -> Strin
     has.iter().map(container).collect::<Vec<_>>().join("; ")
 }
 
-/// `250m CPU and a memory limit of 256Mi`; of several containers each value by its name.
+/// `250m CPU and a memory limit of 256Mi`. With several containers, values are listed by key instead.
 pub fn plainly(resources: &ContainerResources) -> String {
     let mut blocks = resources.values();
     let (Some(block), None) = (blocks.next(), blocks.next()) else { return values(resources) };
@@ -229,7 +229,7 @@ pub fn plainly(resources: &ContainerResources) -> String {
     }
 }
 
-/// A symbol, its paint, and the words for how the run ended or where it stopped.
+/// The symbol, style and message for a run's conclusion.
 pub fn outcome(result: &RunResult) -> (&'static str, Paint, String) {
     let bad = |words: String| (look::BAD, Paint::Bad, words);
     let warned = |words: String| (look::WARNING, Paint::Attention, words);
@@ -265,16 +265,16 @@ pub fn outcome(result: &RunResult) -> (&'static str, Paint, String) {
     }
 }
 
-/// Pods of others that are named; more are counted.
+/// Maximum preempted pods listed. The rest are counted.
 const OTHERS: usize = 10;
 
-/// `2 pods of others, ended by the scheduler: pay/low-0, pay/low-1`.
+/// `2 pods preempted by the scheduler: pay/low-0, pay/low-1`.
 pub fn made_room(pods: &[String]) -> String {
     let names = text::list(pods.iter().map(String::as_str), OTHERS);
     format!("{} of others, ended by the scheduler: {names}", text::plural(pods.len(), "pod"))
 }
 
-/// What follows the outcome of a validated run whose last step was not every pod: ` (1 of 4 pods; …)`.
+/// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
 pub fn beyond_steps(result: &RunResult, steps: &[Share], eligible: usize) -> String {
     let is_validated = matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated());
     let left_out = left_out(steps, eligible).filter(|_| is_validated);
@@ -305,7 +305,7 @@ pub fn signal_name(signal: i32) -> String {
     }
 }
 
-/// The word for a state as people read it; programs and `-o wide` get the whole one.
+/// The short label of a state. JSON and `-o wide` use the full one.
 pub fn short(state: &'static str) -> &'static str {
     match state {
         "ValidatedWithoutPersistence" | "ValidatedAwaitingPersistence" => "Validated",
@@ -314,7 +314,7 @@ pub fn short(state: &'static str) -> &'static str {
     }
 }
 
-/// The same of a run that is kept: one that failed is told from one that somebody took back.
+/// The short label of a run in the history, distinguishing a failure from a requested rollback.
 pub fn outcome_word(chapter: &Chapter) -> &'static str {
     match &chapter.summary.ending {
         _ if chapter.ended.is_none() => short(chapter.state),
@@ -324,7 +324,7 @@ pub fn outcome_word(chapter: &Chapter) -> &'static str {
     }
 }
 
-/// What one would type a command of `kubectl kapr` for.
+/// The label for a suggested `kubectl kapr` command.
 pub fn purpose(command: &str) -> &'static str {
     match command.split_whitespace().nth(2).unwrap_or_default() {
         "adopt" | "export" => "to keep it",
@@ -347,12 +347,12 @@ pub fn cause(result: &RunResult) -> Option<String> {
     result.conclusion.cause().map(|cause| text::clean(&cause.to_string()).into_owned())
 }
 
-/// What a kubelet or the API server said of a pod.
+/// A kubelet or API server message, shortened and sanitized.
 pub fn said(message: &str) -> String {
     text::clean(&brief(message)).into_owned()
 }
 
-/// `Infeasible: message`, or the word alone.
+/// `Infeasible: message`, or only the state.
 pub fn state_and_message(state: PodState, restoring: bool, message: &str) -> String {
     let word = Look::of(state, restoring).word;
     if message.is_empty() { word.to_owned() } else { format!("{word}: {}", said(message)) }
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_undone_is_told_backwards() {
+    fn a_rollback_is_shown_in_reverse() {
         let before = ["requests.cpu=100m", "requests.cpu=150m"].map(|block| containers(&[("app", block)]));
         let target = containers(&[("app", "requests.cpu=250m")]);
         assert_eq!(changes_back(&target, &before, "→"), ["app: requests.cpu 250m → 100m or 150m"]);

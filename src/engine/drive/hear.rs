@@ -1,4 +1,4 @@
-//! What comes back to the loop: answers, news of the pods, silence. Each is noted where the next look finds it.
+//! Input handling of the reconcile loop: responses, watch events and outages are stored for the next reconcile.
 
 use tokio::time::Instant;
 
@@ -57,7 +57,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
                 self.record.ends(RECORD_EVERY);
                 match *read {
                     Err(error @ StoreError::Forbidden { .. }) => self.note_refused(error.to_string()),
-                    // A record that was read before our own last write says nothing.
+                    // Ignore a read that predates this process's last write.
                     Ok(Some(stored)) if version == journal.version => match journal.take_in(stored) {
                         Appended::Done => {}
                         Appended::Lost => self.stop = Some(lost_to_somebody()),
@@ -76,7 +76,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         self.sighting.note(change, self.by.clock.now());
     }
 
-    /// After a gap the pods are listed anew, and nothing is judged or sent before that.
+    /// After a suspension, relists the pods. Nothing is evaluated or sent until that completes.
     pub(super) fn note_gap(&mut self) {
         let (moment, since) = std::mem::replace(&mut self.looked, (Moment::now(), self.by.clock.now()));
         let gap = moment.elapsed();
@@ -100,14 +100,14 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         self.time.pass(self.silence().is_some(), self.pulse.heard, STOOD_STILL);
     }
 
-    /// The record is gone. Either its workload is, or somebody removed the record under us.
+    /// The record was deleted, either with its workload or by a user.
     pub(super) fn note_vanished(&mut self) {
         self.record_gone = true;
         self.workload.due = Instant::now();
     }
 
-    /// A right is gone. What was sent is let in and written down where that is still possible; a process that cannot see
-    /// its pods any more, or that holds nothing any more, stops at once.
+    /// A permission was revoked. Drain pending requests and record the stop if possible. Without a pod list or a valid
+    /// lease, stop immediately.
     pub(super) fn note_refused(&mut self, message: String) {
         if self.sighting.listed && self.hold.is_safe() {
             self.command = Some(Command::Refused { message });

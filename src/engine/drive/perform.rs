@@ -1,5 +1,5 @@
-//! What the machine wants done: entries to the record, patches, questions. While a write of the record is not answered,
-//! signals, the deadline and the lease go on; what was not recorded is not done.
+//! Execution of effects: record writes, patches and queries. Signals, the deadline and lease renewal are still handled
+//! while a record write is pending. No effect runs unless its entry was written.
 
 use std::time::Duration;
 
@@ -25,14 +25,14 @@ use crate::core::rollout::waiting::WaitingOn;
 use crate::core::startup::trial;
 use crate::store::{Store, StoreError};
 
-/// How long a process that was asked to stop waits for the answer to its last write.
+/// How long a stopping process waits for its last write.
 const LAST_ANSWER: Duration = Duration::from_secs(2);
 
-/// Why a patch is not sent now.
+/// The retry reason for a request that is held back.
 const LEASE_FIRST: &str = "the lease has to be renewed first";
 
 impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
-    /// Performs effects in order. `false`: this process stops, and the rest was not done.
+    /// Performs effects in order. Returns `false` if the process must stop, skipping the remaining effects.
     pub(super) async fn perform(
         &mut self,
         effects: Vec<Effect>,
@@ -48,7 +48,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
                         return Ok(false);
                     }
                 }
-                // A lease that ran out while the record was written is another operator's to take.
+                // If the lease expired during the record write, another process may have acquired it.
                 Effect::Resize(resize) if !self.hold.is_safe() => {
                     let message = LEASE_FIRST.to_owned();
                     self.answers.push((resize.uid, ResizeAnswer::Busy { message }));
@@ -87,15 +87,15 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
             Some(Ok(Appended::Lost)) => self.stop = Some(lost_to_somebody()),
             Some(Ok(Appended::Vanished)) => self.restore(journal, entries, report).await?,
             Some(Err(error @ StoreError::Unreadable { .. })) => return Err(error.into()),
-            // What was recorded before still stands: a run that can be taken up.
+            // The earlier entries are intact, so the run can be resumed.
             Some(Err(error)) => self.stop = Some(Stop::Refused { message: error.to_string() }),
         }
         self.record.due = Instant::now() + RECORD_EVERY;
         Ok(self.stop.is_none())
     }
 
-    /// Writes entries. `None`: this process was asked to stop, or lost its lease, before the write was answered. Whether
-    /// it was made is for the next one to see.
+    /// Writes entries. Returns `None` if the process had to stop or lost its lease first; the next process finds out
+    /// whether the write succeeded.
     async fn write(
         &mut self,
         entries: Vec<Entry>,
@@ -147,8 +147,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         written
     }
 
-    /// The record is gone. It is written again, from memory, where its workload is still there and the lease is still
-    /// ours; else it went with its workload.
+    /// Handles a deleted record: rewrites it from memory if the workload exists and the lease is still held. Otherwise
+    /// it was deleted with its workload.
     pub(super) async fn restore(
         &mut self,
         journal: &mut Journal,
@@ -229,7 +229,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         let (cluster, namespace, hold) = (self.by.cluster, self.reference.namespace.clone(), self.hold.clone());
         self.inputs.push(
             async move {
-                // The process may have been stopped since the loop decided: what starts after that is judged again.
+                // Check again, since the process may have been suspended after the reconcile.
                 if !hold.is_safe() {
                     let message = LEASE_FIRST.to_owned();
                     return Input::Resized(resize.uid, ResizeAnswer::Busy { message }, None);
@@ -238,7 +238,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
                 match answer {
                     ResizeAnswer::Lost { message } => loop {
                         match cluster.pod(&namespace, &resize.name).await {
-                            // Nothing is sent again before the pod was read.
+                            // Never retry the patch before the pod has been read.
                             Err(ClusterError::Unknown { .. }) => tokio::time::sleep(LOOK_EVERY).await,
                             read => break Input::ReadAgain(resize.uid, message, read),
                         }
@@ -251,7 +251,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
     }
 }
 
-/// How a process ends that was asked to stop and cannot write it down.
+/// The stop reason for a command that cannot be recorded.
 fn stop_of(command: &Command) -> Option<Stop> {
     match command {
         Command::Interrupt { signal } => Some(Stop::Interrupted { signal: *signal }),

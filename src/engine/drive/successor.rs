@@ -1,4 +1,4 @@
-//! Whoever lost the workload reads the record once more: what became of the run is news to a process that stood still.
+//! A final read of the record and the lease, to report what happened to a run after this process lost it.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use crate::core::lock::readable;
 use crate::core::rollout::outcome::Stop;
 use crate::store::Store;
 
-/// How long the last words wait for what the cluster knows.
+/// Timeout for the final read.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The same stop, with who has the workload now and what was done with the run, as far as that can be read.
+/// Adds the current lease holder and the run's fate to a lost-lease stop, as far as they can be read.
 pub(super) async fn told_anew(stop: Stop, store: &impl Store, journal: &Journal) -> Stop {
     let Stop::LostLock { mut holder, .. } = stop else { return stop };
     let read = async { tokio::join!(store.read(&journal.subject), store.read_lease(&journal.subject)) };
