@@ -95,7 +95,7 @@ mod tests {
         );
         assert_eq!(
             at_work(&lease(Some("ann@desk:4711:0f1e")), at("11:10:00")).unwrap(),
-            "It is held by ann@desk (pid 4711), last heard of 3h ago."
+            "It is held by ann@desk (pid 4711), last seen 3h ago."
         );
     }
 }

@@ -22,10 +22,10 @@ type Newer = Mutex<Option<Decided>>;
 pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
     let source = &args.wanted.source;
     if !source.set.is_empty() || source.filename.iter().any(|file| file == "-") {
-        return Err(CommandError::usage("--follow needs a source that can change: a file, an address, or --from"));
+        return Err(CommandError::usage("--follow requires a source that can change: a file, a URL, or --from"));
     }
     if recommendations != 1 {
-        let sentence = format!("--follow takes one workload, and there are recommendations for {recommendations}");
+        let sentence = format!("--follow requires one workload, but there are recommendations for {recommendations}");
         return Err(CommandError::usage(sentence).hint("name it as TYPE/NAME"));
     }
     Ok(())
@@ -40,7 +40,7 @@ async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer:
             Ok(None) => said.clear(),
             Ok(Some(next)) => {
                 let (origin, revision) = (&next.origin, next.revision());
-                run.notice(format!("{origin} wants revision {revision} now: this run gives way to it"));
+                run.notice(format!("{origin} now recommends revision {revision}: superseding this run"));
                 *newer.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(next);
                 run.send(Command::Supersede { by: session.holder.operator.clone() });
                 return;

@@ -43,7 +43,7 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
         return if args.run.is_none() {
             of_all(session).await
         } else {
-            Err(CommandError::usage("--run is a run of one workload: name it as TYPE/NAME"))
+            Err(CommandError::usage("--run requires a workload: specify TYPE/NAME"))
         };
     };
     let Kept { record, operator } = kept(session, &reference).await?;
@@ -53,7 +53,11 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
         let known = chapters.iter().map(|chapter| chapter.summary.started.run.to_string()).collect::<Vec<_>>();
         chapters.retain(|chapter| chapter.summary.started.run == number);
         if chapters.is_empty() {
-            let kept = if known.is_empty() { "none is".to_owned() } else { format!("kept are {}", known.join(", ")) };
+            let kept = if known.is_empty() {
+                "none is recorded".to_owned()
+            } else {
+                format!("recorded runs are {}", known.join(", "))
+            };
             return Err(CommandError::refused(format!("{reference} has no run {number}: {kept}")));
         }
     }
@@ -108,13 +112,13 @@ pub async fn kept(session: &Session, reference: &WorkloadRef) -> CommandResult<K
         let records = session.store.list(Some(&reference.namespace)).await?;
         let left = records.into_iter().find(|(subject, _)| subject.workload == *reference);
         let Some((_, stored)) = left else { return Err(not_found(session, reference).await) };
-        tell(&format!("{reference} was deleted; this is what its record still holds\n"));
+        tell(&format!("{reference} was deleted; showing its remaining record\n"));
         return Ok(Kept { record: stored?.record, operator: Operator::Nobody });
     };
     let subject = Subject::of(&workload);
     let stored = session.store.read(&subject).await?;
     if matches!(stored.version, Version::Foreign { .. }) {
-        tell(&format!("the record here is of an earlier {reference}, which was deleted: it does not count\n"));
+        tell(&format!("ignoring the record of an earlier {reference} that was deleted\n"));
     }
     let operator = at_work(session.store.read_lease(&subject).await, session.clock.now());
     Ok(Kept { record: stored.record, operator })

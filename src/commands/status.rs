@@ -51,7 +51,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         };
     };
     if args.all_namespaces {
-        return Err(CommandError::usage("a workload lies in one namespace: leave out -A, or the workload"));
+        return Err(CommandError::usage("-A cannot be used with a workload name"));
     }
     let reader = reader(session);
     let Some(workload) = session.find(&reference).await? else {
@@ -80,7 +80,7 @@ pub fn reader(session: &Session) -> Reader<'_, crate::cluster::KubeCluster, Kube
 pub async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
     match session.workload(reference).await {
         Err(error) => error,
-        Ok(_) => CommandError::say(Exit::Unexpected, format!("{reference} was made again just now; ask again")),
+        Ok(_) => CommandError::say(Exit::Unexpected, format!("{reference} was just recreated; try again")),
     }
 }
 

@@ -35,7 +35,7 @@ pub async fn one(session: &Session, reader: &KubeReader<'_>, workload: WorkloadV
     match session.output.output {
         OutputFormat::Json | OutputFormat::Yaml => documents(session, reader, workload).await,
         OutputFormat::Table | OutputFormat::Wide => events(session, reader, workload).await,
-        _ => Err(CommandError::usage("-w shows changes: use -o table, json or yaml")),
+        _ => Err(CommandError::usage("-w requires -o table, json or yaml")),
     }
 }
 
@@ -127,7 +127,7 @@ pub async fn all(session: &Session, all: bool) -> CommandResult {
             told.insert(one.workload.clone(), value.clone()) != Some(value)
         });
         if first && listed.is_empty() && !std::mem::replace(&mut waits, true) {
-            tell(&format!("{}; waiting for the first (Ctrl-C ends it)\n", status::none_recorded(session, all)));
+            tell(&format!("{}; waiting for one (Ctrl-C to stop)\n", status::none_recorded(session, all)));
         }
         if !listed.is_empty() {
             print(&rows(session, &listed, all, first)?)?;
@@ -145,7 +145,7 @@ fn rows(session: &Session, listed: &[status_list::Listed], all: bool, first: boo
         OutputFormat::Json => {
             Ok(listed.iter().flat_map(|one| [status_list::item(one).to_string(), "\n".into()]).collect())
         }
-        OutputFormat::Yaml => Err(CommandError::usage("-w of several workloads: use -o table, wide or json")),
+        OutputFormat::Yaml => Err(CommandError::usage("-w without a workload requires -o table, wide or json")),
         OutputFormat::Table
         | OutputFormat::Wide
         | OutputFormat::Name

@@ -121,7 +121,7 @@ fn what_a_plan_warns_of_is_told_before_the_run() {
     let facts = testing::facts(workload, &pods, &decided);
     let want = [
         "step 50 means 50 pods, and 3 are eligible; did you mean 50%?",
-        "one pod goes first, not all at once",
+        "a one-pod step is added first",
         "3 pods: HorizontalPodAutoscaler \"web\" aims at 80% of requests.cpu: 16m for each pod now, 32m then; the same load keeps \
          fewer pods",
         "3 pods: container app restarts, as its resizePolicy says",

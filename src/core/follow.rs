@@ -183,8 +183,8 @@ fn notice(stop: &Stop) -> Event {
     let why = match stop {
         Stop::Interrupted { signal } => format!("by signal {signal}"),
         Stop::TimedOut => "by --timeout".to_owned(),
-        Stop::Inconclusive { evaluator, message } => format!("because {evaluator} could not tell: {message}"),
-        Stop::SupersedeWished { by } => format!("for {by}, who takes over"),
+        Stop::Inconclusive { evaluator, message } => format!("because {evaluator} was inconclusive: {message}"),
+        Stop::SupersedeWished { by } => format!("because {by} is taking over"),
         Stop::LostLock { holder, .. } => format!("because {holder} holds the workload"),
         Stop::Refused { message } => format!("because the cluster refused it: {message}"),
     };
@@ -333,7 +333,7 @@ mod tests {
         let _ = told(&mut follow, &begun(), &ready, 2);
         let stopped = [
             "4: its process stopped by signal 2; the run can be resumed",
-            "4: waits for somebody to go on with the run: nobody works on it",
+            "4: waits for the run to be resumed: no process is running it",
         ];
         assert_eq!(told(&mut follow, &record, &ready, 4), stopped);
         let record = write_as("mail@vm", record, 9, vec![Entry::Resumed]);
@@ -345,7 +345,7 @@ mod tests {
     fn a_rollback_ahead_of_the_record_is_not_reported_as_unpatched() {
         let mut follow = Follow::default();
         let first = Survey { since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]), ..seen(&[PodState::Ready]) };
-        assert_eq!(told(&mut follow, &begun(), &first, 5)[2], "2: web-0 Ready", "since when it is so");
+        assert_eq!(told(&mut follow, &begun(), &first, 5)[2], "2: web-0 Ready", "dated from the state change");
         assert_eq!(told(&mut follow, &begun(), &seen(&[PodState::Chosen]), 6), [""; 0]);
         let cause = crate::core::rollout::cause::Cause::Asked { by: "ana@laptop".into() };
         let record = write(begun(), 6, vec![Entry::RollbackStarted { cause, keeps: false }]);

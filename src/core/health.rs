@@ -92,7 +92,7 @@ fn times(n: u32) -> String {
 
 fn how(end: &ContainerEnd) -> String {
     let reason = if end.reason.is_empty() { "no reason given" } else { &*end.reason };
-    format!(" (last end: {reason}, exit code {})", end.exit_code)
+    format!(" (last termination: {reason}, exit code {})", end.exit_code)
 }
 
 #[cfg(test)]
@@ -120,8 +120,8 @@ mod tests {
     #[case(0, 0, None)]
     #[case(2, 0, None)]
     #[case(3, 1, None)]
-    #[case(3, 0, Some("restarted once, none expected (last end: Error, exit code 1)"))]
-    #[case(5, 1, Some("restarted 3 times, 1 expected (last end: Error, exit code 1)"))]
+    #[case(3, 0, Some("restarted once, none expected (last termination: Error, exit code 1)"))]
+    #[case(5, 1, Some("restarted 3 times, 1 expected (last termination: Error, exit code 1)"))]
     fn restarts_beyond_the_expected(#[case] is: u32, #[case] expected: u32, #[case] want: Option<&str>) {
         let view = seen(|c| (c.restart_count, c.last_end) = (is, Some(end("Error", 1))));
         let found = judge(&view, &counts(2.min(is)), &counts(expected));

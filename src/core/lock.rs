@@ -48,10 +48,10 @@ impl LeaseView {
         self.renewed_at.map(|at| elapsed(at, now)).filter(|silent| *silent > self.duration)
     }
 
-    /// `last renewed its lease 3h 5m ago`, for a holder that may have died.
+    /// `last seen 3h 5m ago`, for a holder that may have died.
     pub fn last_heard(&self, now: Timestamp) -> Option<String> {
         let whole = |silent: Duration| Duration::from_secs(silent.as_secs().next_multiple_of(60));
-        self.silent(now).map(|silent| format!("last heard of {} ago", humantime::format_duration(whole(silent))))
+        self.silent(now).map(|silent| format!("last seen {} ago", humantime::format_duration(whole(silent))))
     }
 }
 

@@ -219,7 +219,7 @@ impl PolicyPatch {
     pub fn complaint(&self) -> Option<String> {
         let counts = [("maxInFlight", self.max_in_flight), ("maxUnavailable", self.max_unavailable)];
         if let Some((name, _)) = counts.into_iter().find(|(_, count)| *count == Some(0)) {
-            return Some(format!("{name}: 0 would never let the run go on: write 1 or more"));
+            return Some(format!("{name}: must be at least 1"));
         }
         let analysis = self.analysis.as_ref();
         let waits = [
@@ -257,14 +257,14 @@ pub fn parse_timeout(text: &str) -> Result<Duration, String> {
 
 pub fn within_a_year(duration: Duration) -> Result<Duration, String> {
     if duration > LONGEST_WAIT {
-        return Err("more than a year is not waited for: write 365d or less".to_owned());
+        return Err("must be at most 365d".to_owned());
     }
     Ok(duration)
 }
 
 pub fn not_zero(duration: Duration) -> Result<Duration, String> {
     if duration.is_zero() {
-        return Err("nothing can be done in no time: write a longer one, such as 5m".to_owned());
+        return Err("must be greater than zero, such as 5m".to_owned());
     }
     Ok(duration)
 }
@@ -326,12 +326,12 @@ mod tests {
         assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
         assert_eq!(parse_duration("365d"), Ok(LONGEST_WAIT));
         for absurd in ["366d", "9999999y", "18446744073709551615s"] {
-            assert_eq!(parse_duration(absurd).unwrap_err(), "more than a year is not waited for: write 365d or less");
+            assert_eq!(parse_duration(absurd).unwrap_err(), "must be at most 365d");
         }
         for text in ["abc", "", "5", "-5s", "99999999999999999999999s", "1m\u{1b}[2J"] {
             assert!(parse_duration(text).unwrap_err().contains("is not a duration"), "{text}");
         }
-        assert!(parse_timeout("0s").unwrap_err().starts_with("nothing can be done in no time"));
+        assert!(parse_timeout("0s").unwrap_err().starts_with("must be greater than zero"));
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub enum RecommendationError {
     #[error("recommendation for {workload} names {count} containers: at most {MAX_CONTAINERS} are allowed")]
     TooManyContainers { workload: String, count: usize },
     #[error(
-        "container {container:?}: no request and no limit is named; write at least one of requests.cpu, requests.memory, limits.cpu, limits.memory"
+        "container {container:?}: no request or limit is set; set at least one of requests.cpu, requests.memory, limits.cpu, limits.memory"
     )]
     Nothing { container: String },
     #[error("container {container:?}: {request} {request_value} is above {limit} {limit_value}")]

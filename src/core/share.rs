@@ -25,9 +25,9 @@ pub enum ShareError {
     Malformed(String),
     #[error("step {0:?} is out of range: a percentage is 1% to 100%, a number of pods is 1 or more")]
     OutOfRange(String),
-    #[error("there is no step: write at least one, such as 10%,25%,50%,100%")]
+    #[error("no steps given: specify at least one, such as 10%,25%,50%,100%")]
     Empty,
-    #[error("step {later} comes after {earlier} but is smaller: steps only grow")]
+    #[error("step {later} comes after {earlier} but is smaller: steps must not decrease")]
     Shrinks { earlier: Share, later: Share },
 }
 
@@ -160,7 +160,7 @@ impl Steps {
             out.push(format!("step {count} means {count} pods, and {has} eligible{meant}"));
         }
         if self.careful(eligible) != *self {
-            out.push("one pod goes first, not all at once".to_owned());
+            out.push("a one-pod step is added first".to_owned());
         }
         out.extend(self.left_out(eligible));
         out
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[rstest]
-    #[case("10,50,100", 4, &["step 10 means 10 pods, and 4 are eligible; did you mean 10%?", "one pod goes first, not all at once"])]
+    #[case("10,50,100", 4, &["step 10 means 10 pods, and 4 are eligible; did you mean 10%?", "a one-pod step is added first"])]
     #[case("1,50", 4, &["step 50 means 50 pods, and 4 are eligible; did you mean 50%?"])]
     #[case("1,500", 4, &["step 500 means 500 pods, and 4 are eligible"])]
     #[case("1", 4, &["1 of 4 pods; 3 are not part of any step"])]

@@ -60,7 +60,7 @@ pub fn warnings(workload: &WorkloadView, record: &Record, operator: &Operator, p
     if let (Some(run), Operator::Held { identity, silent: None, .. }) = (record.active(), operator) {
         let who = operator_of(identity);
         out.push(format!(
-            "Run {} by {who} is at work on {reference} and has to wait for the successors.",
+            "Run {} by {who} is active on {reference} and must wait for the replacement pods.",
             run.started.run
         ));
     }
@@ -69,17 +69,17 @@ pub fn warnings(workload: &WorkloadView, record: &Record, operator: &Operator, p
     let Some(started) = meant(record).filter(has_values) else { return out };
     let Some(born) = born_without(workload, record, &started.target) else { return out };
     let lost = match (record.active(), operator.is_at_work()) {
-        (Some(_), true) => "the successors get the values only when the run takes them up again.".to_owned(),
+        (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
         (Some(_), false) => {
             let resume = command("resume", reference);
             format!(
-                "the successors lose the values of run {}, which was interrupted; `{resume}` gives them back.",
+                "replacement pods lose the values of run {}, which was interrupted; `{resume}` reapplies them.",
                 started.run
             )
         }
         (None, _) => {
             let export = command("export", reference);
-            format!("the successors lose the validated values of run {}. `{export}` keeps them.", started.run)
+            format!("replacement pods lose the validated values of run {}. `{export}` keeps them.", started.run)
         }
     };
     out.push(format!("The template of {reference} has {born}: {lost}"));

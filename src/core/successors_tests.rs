@@ -46,7 +46,7 @@ fn undone() -> Ending {
 #[rstest]
 #[case::no_run(vec![], None)]
 #[case::validated(vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED)], Some(1))]
-#[case::at_work(vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None)], Some(2))]
+#[case::active(vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None)], Some(2))]
 #[case::undone(vec![started(1, "requests.cpu=1", Persist::None), ended(undone())], None)]
 #[case::the_one_before(
     vec![started(1, "requests.cpu=1", Persist::None), ended(VALIDATED), started(2, "requests.cpu=2", Persist::None), ended(undone())],
@@ -63,7 +63,7 @@ fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] want:
     true,
     Operator::Nobody,
     "The template of deployment/api has app: requests.memory 32Mi, no \
-    limits.cpu: the successors lose the validated values of run 1. `kubectl kapr export deployment/api -n shop` keeps them."
+    limits.cpu: replacement pods lose the validated values of run 1. `kubectl kapr export deployment/api -n shop` keeps them."
 )]
 #[case::carried("requests.memory=64Mi,limits.cpu=1", Persist::None, true, Operator::Nobody, "")]
 #[case::given("requests.memory=32Mi", Persist::Pods, true, Operator::Nobody, "")]
@@ -73,17 +73,17 @@ fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] want:
     false,
     held(Some(Duration::from_secs(99))),
     "The template of deployment/api \
-    has app: requests.memory 32Mi: the successors lose the values of run 1, which was interrupted; `kubectl kapr resume \
-    deployment/api -n shop` gives them back."
+    has app: requests.memory 32Mi: replacement pods lose the values of run 1, which was interrupted; `kubectl kapr resume \
+    deployment/api -n shop` reapplies them."
 )]
-#[case::at_work(
+#[case::active(
     "requests.memory=32Mi,limits.cpu=1",
     Persist::None,
     false,
     held(None),
-    "Run 1 by ana@laptop is at work on \
-    deployment/api and has to wait for the successors. The template of deployment/api has app: requests.memory 32Mi: the successors get the \
-    values only when the run takes them up again."
+    "Run 1 by ana@laptop is active on \
+    deployment/api and must wait for the replacement pods. The template of deployment/api has app: requests.memory 32Mi: replacement pods get the \
+    values only when the run resizes them."
 )]
 fn warning_text(
     #[case] template: &str,

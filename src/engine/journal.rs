@@ -108,7 +108,7 @@ impl Journal {
             let workload = &self.subject.workload;
             self.removed = Some(format!(
                 "the record of {workload} held a password or token for Prometheus, from an earlier version: it was removed; \
-                 whoever may read ConfigMaps in namespace {} could read it, so change it",
+                 anyone who can read ConfigMaps in namespace {} could have read it, so rotate it",
                 workload.namespace
             ));
         }

@@ -320,7 +320,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
             return Err(Failed::Overtaken { workload });
         }
         if let Some(revision) = cleared {
-            let message = format!("revision {revision} does not wait for the template of {workload} any more");
+            let message = format!("cancelled the pending persistence of revision {revision} for {workload}");
             report(now, &Event::Notice { level: Level::Info, message });
         }
         Ok(())
@@ -425,7 +425,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
             // The holder writes too, so retry on a conflict.
             if journal.append(self.store, vec![entry], now, |_| {}).await? == Appended::Done {
                 let message = match lease.last_heard(now) {
-                    None => "asked the working operator to stop; waiting until it has".to_owned(),
+                    None => "requested a takeover; waiting for the lease holder to stop".to_owned(),
                     Some(heard) => format!("{} was {heard}: it may have died", readable(holder)),
                 };
                 report(now, &Event::Notice { level: Level::Info, message });

@@ -18,7 +18,7 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 /// A probe that is pending for this long indicates an outage. With [`ASK_EVERY`], that is reported within 5 s.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-const SILENT: &str = "it does not answer";
+const SILENT: &str = "no response";
 
 /// Probe timeout. The connection may be dead, and the next probe uses a new one.
 const GIVE_UP: Duration = Duration::from_secs(5);

@@ -136,9 +136,7 @@ impl Sighting {
         let gone = |why: &str| WorkloadSighting::Gone(why.to_owned());
         let seen = match seen {
             None => gone("the workload was deleted"),
-            Some(workload) if workload.uid != self.uid => {
-                gone("the workload was deleted and made again under its name")
-            }
+            Some(workload) if workload.uid != self.uid => gone("the workload was deleted and recreated"),
             Some(workload) if workload.terminating => gone("the workload is being deleted"),
             Some(mut workload) => {
                 // Conflicting controllers are loaded only once, before the run.

@@ -119,7 +119,7 @@ pub fn detail(workload: &WorkloadRef, chapter: &Chapter, record: &Record, column
         }
     }
     if before.is_empty() {
-        page.field("change", &format!("no pod was taken; wanted {}", wording::values(&started.target)));
+        page.field("change", &format!("no pod was selected; target {}", wording::values(&started.target)));
     }
     page.gap();
     for (i, step) in steps.iter().enumerate() {
@@ -128,7 +128,7 @@ pub fn detail(workload: &WorkloadRef, chapter: &Chapter, record: &Record, column
     let samples = samples_view::lines(started, steps);
     if !samples.is_empty() {
         page.gap();
-        page.fields("looks", &samples);
+        page.fields("analysis", &samples);
     }
     page.into_text()
 }

@@ -104,7 +104,7 @@ fn unquoted(text: &str) -> Option<String> {
 }
 
 fn path(text: &str) -> Result<Vec<Hop>, String> {
-    let unknown = || format!("{text:?} is no path: write one such as .items[0].name, or [*] for all");
+    let unknown = || format!("{text:?} is not a valid path: use a form such as .items[0].name or .items[*].name");
     let mut rest = text.trim_start_matches(['$', '@']);
     let mut hops = Vec::new();
     while !rest.is_empty() {

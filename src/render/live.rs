@@ -251,7 +251,7 @@ mod tests {
         desk.live.tick(story.now());
         let screen = desk.screen();
         assert_eq!(screen.matches("deployment/payments").count(), 1, "{screen}");
-        assert!(screen.contains("waiting 95s for room on a node"), "{screen}");
+        assert!(screen.contains("waiting 95s for node capacity"), "{screen}");
         assert!(desk.terminal.screen().hide_cursor());
     }
 
@@ -260,7 +260,7 @@ mod tests {
         let (mut desk, begun) = (Desk::new(80, 24), Timestamp::UNIX_EPOCH);
         let after = |seconds| begun + SignedDuration::from_secs(seconds);
         desk.live.event(begun, &stories::held_by("ann@laptop (pid 7)", begun));
-        let held = "◷ deployment/payments is held by ann@laptop (pid 7); watching whether it is\n  alive";
+        let held = "◷ deployment/payments is held by ann@laptop (pid 7); waiting for its lease to\n  expire";
         assert!(desk.screen().starts_with(&format!("{held} (at most 60s more)")), "{}", desk.screen());
         desk.live.tick(after(50));
         assert!(desk.screen().starts_with(&format!("{held} (at most 10s more)")), "{}", desk.screen());
@@ -319,7 +319,7 @@ mod tests {
         desk.tell(&stories::deferred());
         desk.live.finish().unwrap();
         let left = desk.screen();
-        assert!(left.starts_with("Warning: 1 pod is not eligible"), "what was warned of is still true: {left}");
+        assert!(left.starts_with("Warning: 1 pod is not eligible"), "warnings must remain: {left}");
         assert!(!left.contains("deployment/payments"), "{left}");
         assert!(!desk.terminal.screen().hide_cursor());
     }

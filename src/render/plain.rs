@@ -72,7 +72,7 @@ impl Plain {
             started.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
         );
         if started.resumed && !started.undoes {
-            sentence.push_str("; taken up where it stopped");
+            sentence.push_str("; resumed");
         }
         if let Some(run) = started.supersedes {
             let _ = write!(sentence, "; supersedes run {run}");
@@ -176,7 +176,7 @@ impl Plain {
             }
             Event::AnalysisStarted { step, evaluators } => {
                 let list = text::clean(&evaluators.join(", ")).into_owned();
-                self.line(at, "analysis", &format!("step {}/{steps}: {list}, once the settle gate is open", step + 1));
+                self.line(at, "analysis", &format!("step {}/{steps}: {list}, once the pods have settled", step + 1));
             }
             Event::Looked { look, .. } => {
                 for sentence in look_line::sentences(look) {

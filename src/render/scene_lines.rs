@@ -230,9 +230,9 @@ impl Scene {
         lines.extend(self.notice_lines(width, room));
         if room != Room::Tiny {
             let hint = if self.watching {
-                "Ctrl-C stops watching and nothing else"
+                "Ctrl-C stops watching; the run continues"
             } else {
-                "Ctrl-C stops safely; the run stays where it is"
+                "Ctrl-C stops safely; the run can be resumed"
             };
             lines.push(Line::new().with(Paint::Faint, hint));
         }
@@ -253,7 +253,7 @@ fn head_lines(head: &Head, room: Room, now: Timestamp) -> Vec<Line> {
     }
     let mut run = format!("{}, {}, by {}", head.run, text::age_at(head.at, now), head.operator);
     if head.resumed {
-        run.push_str(", taken up where it stopped");
+        run.push_str(", resumed");
     }
     if let Some(before) = head.supersedes {
         let _ = write!(run, ", supersedes run {before}");

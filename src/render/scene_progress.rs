@@ -22,7 +22,7 @@ impl Scene {
         let full = (BAR * done.min(all)).checked_div(all).unwrap_or(0);
         let paint = if self.undo.is_some() { Paint::Attention } else { Paint::Good };
         let mut line = Line::new().with(paint, "█".repeat(full)).with(Paint::Faint, "░".repeat(BAR - full));
-        let back = if self.undo.is_some() { " back" } else { "" };
+        let back = if self.undo.is_some() { " restored" } else { "" };
         line.add(Paint::Strong, format!(" {done}/{}{back}", text::plural(all, "pod")));
         if self.undo.is_none()
             && let Some((step, _)) = self.step_now()

@@ -97,10 +97,7 @@ fn head(view: &StatusView<'_>, page: &mut Page) {
         page.field("note", &format!("it belongs to {}: {}", text::clean(&parent.to_string()), text::clean(&command)));
     }
     if status.foreign_record {
-        page.field(
-            "note",
-            "the record here is of an earlier workload of this name, which was deleted: it does not count",
-        );
+        page.field("note", "ignoring the record of a deleted workload with the same name");
     }
     page.field("held by", &holder(&status.operator, view.now));
 }
@@ -108,7 +105,7 @@ fn head(view: &StatusView<'_>, page: &mut Page) {
 /// The lease holder, how long it has held the lease, and whether the lease has expired.
 pub fn holder(operator: &Operator, now: Timestamp) -> String {
     match operator {
-        Operator::Nobody => "nobody".to_owned(),
+        Operator::Nobody => "none".to_owned(),
         Operator::Unknown(reason) => format!("unknown: {}", text::clean(reason)),
         Operator::Held { identity, since, silent, .. } => {
             let mut line = text::clean(&readable(identity)).into_owned();
@@ -117,7 +114,10 @@ pub fn holder(operator: &Operator, now: Timestamp) -> String {
             }
             if let Some(silent) = silent {
                 let silent = text::age(jiff::SignedDuration::try_from(*silent).unwrap_or_default());
-                let _ = write!(line, ", silent for {silent}: its process may have died; others may take over");
+                let _ = write!(
+                    line,
+                    ", not renewed for {silent}: its process may have died, so the lease can be taken over"
+                );
             }
             line
         }
@@ -153,7 +153,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         }
     }
     if is_held(status, run) {
-        page.field("held", "no pod is replaced, whatever its template says, until this run is over");
+        page.field("held", "pod replacement is paused until this run ends");
     }
     if let Stage::RollingBack { cause, .. } = &run.stage {
         page.field("cause", &text::clean(&cause.to_string()));
@@ -195,7 +195,7 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
         return format!("{word}, {since} ago: {} {}", super::look::BAD, text::clean(&crashes));
     }
     if view.status.is_overwritten() {
-        return format!("{word} once: {} the template had the values, and has others by now", super::look::WARNING);
+        return format!("{word} once: {} the template has since been changed to other values", super::look::WARNING);
     }
     if let Some(result) = result {
         let (symbol, _, words) = wording::outcome(result);
@@ -209,8 +209,8 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
             write!(line, ": step {share}({} of {}), {}", (step + 1).min(shares.len()), shares.len(), progress(view));
     }
     if !view.status.operator.may_be_at_work() {
-        let why = run.stopped.as_ref().map_or("its process ended without a word".to_owned(), stopped);
-        let _ = write!(line, "; nobody works on it: {why}");
+        let why = run.stopped.as_ref().map_or("its process exited unexpectedly".to_owned(), stopped);
+        let _ = write!(line, "; no process is running it: {why}");
     }
     line
 }
@@ -218,18 +218,18 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
 fn progress(view: &StatusView<'_>) -> String {
     let tally = view.status.pods.iter().filter_map(PodStatus::state).collect::<Tally>();
     let words = tally.words();
-    if words.is_empty() { "no pod was taken yet".to_owned() } else { words }
+    if words.is_empty() { "no pod selected yet".to_owned() } else { words }
 }
 
 fn stopped(stop: &Stop) -> String {
     match stop {
         Stop::Interrupted { signal } => format!("it was interrupted by {}", wording::signal_name(*signal)),
-        Stop::TimedOut => "--timeout had passed".to_owned(),
+        Stop::TimedOut => "--timeout expired".to_owned(),
         Stop::Inconclusive { evaluator, message } => {
-            format!("held: {} could not tell: {}", text::clean(evaluator), text::clean(message))
+            format!("{} was inconclusive: {}", text::clean(evaluator), text::clean(message))
         }
-        Stop::SupersedeWished { by } => format!("it stopped for {}, who wanted to take over", text::clean(by)),
-        Stop::LostLock { holder, .. } => format!("{} had taken over", text::clean(holder)),
+        Stop::SupersedeWished { by } => format!("{} requested a takeover", text::clean(by)),
+        Stop::LostLock { holder, .. } => format!("{} took over", text::clean(holder)),
         Stop::Refused { message } => format!("it was refused: {}", text::clean(message)),
     }
 }
@@ -270,7 +270,7 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
         values_table(status, page);
     }
     page.gap();
-    page.fields("whole pod", &whole(status));
+    page.fields("pod-level", &whole(status));
     if !wide {
         messages(status, page);
     }
@@ -410,8 +410,8 @@ fn foot(view: &StatusView<'_>, page: &mut Page) {
         let waiting = status.record.folded.persistence.as_ref().is_some_and(Persistence::is_waiting);
         let words = match (waiting, status.is_overwritten()) {
             (true, _) => "until the next change of the template, new pods",
-            (false, true) => "persisted no more: pods born from the template",
-            (false, false) => "not persisted: pods born from the template",
+            (false, true) => "no longer persisted: new pods",
+            (false, false) => "not persisted: new pods",
         };
         page.line(&format!("{words} get {born}"));
     }

@@ -62,7 +62,7 @@ impl Summary {
                 .zip(evidence::lines(result.checks))
                 .map(|(name, line)| field(name, line)),
         );
-        lines.extend(made_room(result).map(|words| field("made room", words)));
+        lines.extend(made_room(result).map(|words| field("preempted", words)));
         let context = self.began.as_ref().and_then(|began| began.context.as_deref());
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
         let place = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
@@ -101,14 +101,14 @@ fn field(name: &'static str, value: String) -> Line {
 /// The notice that the revision was denied.
 fn denied(result: &RunResult) -> Option<String> {
     let is_denied = result.conclusion.cause().is_some_and(Cause::denies);
-    is_denied.then(|| "These values are refused here until somebody allows them.".to_owned())
+    is_denied.then(|| "These values are denied for this workload until you allow them.".to_owned())
 }
 
 /// The values that new pods will get.
 fn new_pods(result: &RunResult) -> Option<String> {
     if !result.kept_again.is_empty() {
         let again = wording::plainly(&result.kept_again);
-        return Some(format!("The next change of the template brings {again}, as before this run."));
+        return Some(format!("The next template change applies {again}, as before this run."));
     }
     let still =
         if matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated()) { " still" } else { "" };
@@ -158,7 +158,7 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
     };
     let mut lines = pods.iter().take(shown).map(row).collect::<Vec<_>>();
     if pods.len() > shown {
-        let more = format!("    {} {} more: -o json names all", text::ELLIPSIS, pods.len() - shown);
+        let more = format!("    {} {} more: -o json lists all", text::ELLIPSIS, pods.len() - shown);
         lines.push(Line::new().with(Paint::Plain, more));
     }
     lines

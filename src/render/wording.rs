@@ -105,7 +105,7 @@ pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
         }
         WaitReason::Pause => "the pause after the step".to_owned(),
         WaitReason::Holder { workload, holder } => {
-            format!("{} is held by {}; watching whether it is alive", text::clean(workload), text::clean(holder))
+            format!("{} is held by {}; waiting for its lease to expire", text::clean(workload), text::clean(holder))
         }
         _ => return None,
     };
@@ -140,9 +140,9 @@ fn seen_back(result: &RunResult) -> String {
         (false, true) => {
             let old = old_values(result);
             let back = if result.template_restored {
-                "every pod and the template were seen back at their old values"
+                "every pod and the template are back at their old values"
             } else {
-                "every pod was seen back at its old values"
+                "every pod is back at its old values"
             };
             format!("{back}{old}{}", except(result, &[LEFT, GONE].concat()))
         }
@@ -162,7 +162,7 @@ fn old_values(result: &RunResult) -> String {
 }
 
 /// The states that "every pod" excludes, with their labels.
-const LEFT: &[(PodState, &str)] = &[(PodState::Foreign, "that somebody else changed"), (PodState::Skipped, "left out")];
+const LEFT: &[(PodState, &str)] = &[(PodState::Foreign, "changed by another client"), (PodState::Skipped, "skipped")];
 
 /// A deleted pod was not observed as restored. A validated run ignores it, because it was substituted.
 const GONE: &[(PodState, &str)] = &[(PodState::Gone, "gone")];
@@ -185,7 +185,7 @@ fn now_have(result: &RunResult, more: &str) -> String {
     }
     let pods = result.pods.iter().filter(|pod| pod.state == PodState::Ready).count();
     if pods == 0 {
-        return "every step passed, and none of those pods is there any more".to_owned();
+        return "every step passed, but none of those pods exists any more".to_owned();
     }
     let verb = if pods == 1 { "has" } else { "have" };
     let except = except(result, LEFT);
@@ -236,7 +236,7 @@ pub fn outcome(result: &RunResult) -> (&'static str, Paint, String) {
     match &result.conclusion {
         Conclusion::Ended(Ending::ValidatedWithoutPersistence) => (look::GOOD, Paint::Good, now_have(result, "")),
         Conclusion::Ended(Ending::ValidatedAwaitingPersistence) => {
-            let more = "; new pods get the same from the next change of the template on";
+            let more = "; new pods get the same after the next template change";
             (look::GOOD, Paint::Good, now_have(result, more))
         }
         Conclusion::Ended(Ending::Persisted) => {
@@ -271,7 +271,7 @@ const OTHERS: usize = 10;
 /// `2 pods preempted by the scheduler: pay/low-0, pay/low-1`.
 pub fn made_room(pods: &[String]) -> String {
     let names = text::list(pods.iter().map(String::as_str), OTHERS);
-    format!("{} of others, ended by the scheduler: {names}", text::plural(pods.len(), "pod"))
+    format!("{} preempted by the scheduler: {names}", text::plural(pods.len(), "pod"))
 }
 
 /// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
@@ -287,9 +287,9 @@ fn stopped(stop: &Stop) -> String {
         Stop::Interrupted { signal } => format!("interrupted by {}: {stays}", signal_name(*signal)),
         Stop::TimedOut => format!("stopped by --timeout: {stays}"),
         Stop::Inconclusive { evaluator, message } => {
-            format!("held: {} could not tell: {}; {stays}", text::clean(evaluator), text::clean(message))
+            format!("stopped: {} was inconclusive: {}; {stays}", text::clean(evaluator), text::clean(message))
         }
-        Stop::SupersedeWished { by } => format!("stopped for {}, who takes over", text::clean(by)),
+        Stop::SupersedeWished { by } => format!("stopped: {} is taking over", text::clean(by)),
         Stop::LostLock { became: Some(became), .. } => format!("stopped: {}", text::clean(became)),
         Stop::LostLock { holder, became: None } => format!("stopped: {} holds the workload now", text::clean(holder)),
         Stop::Refused { message } => format!("stopped: {}; {stays}", text::clean(message)),
@@ -329,14 +329,14 @@ pub fn purpose(command: &str) -> &'static str {
     match command.split_whitespace().nth(2).unwrap_or_default() {
         "adopt" | "export" => "to keep it",
         "commit" => "to commit it",
-        "status" => "to look",
+        "status" => "to inspect",
         "rollback" => "to undo it",
         "history" | "denied" => "to see why",
-        "resume" => "to go on",
-        "abort" => "to end it here",
+        "resume" => "to resume",
+        "abort" => "to abort",
         "allow" => "to allow it",
         "plan" => "to try again",
-        "persist" => "what keeps it",
+        "persist" => "to check it",
         "rollout" => "to change it",
         _ => "next",
     }

@@ -193,7 +193,7 @@ fn wrong_values_are_shown_in_their_line() {
       |           ^^^
     "#);
     assert_snapshot!(with("    requests: {cpu: 250m, memory: 256Mi}\n    limits: {memory: 512Mi}\n", ""), @r#"
-    web.yaml:7:11: container "app": no request and no limit is named; write at least one of requests.cpu, requests.memory, limits.cpu, limits.memory
+    web.yaml:7:11: container "app": no request or limit is set; set at least one of requests.cpu, requests.memory, limits.cpu, limits.memory
       |
     7 |   - name: app
       |           ^^^
@@ -261,7 +261,7 @@ fn wrong_policies_are_shown_in_their_line() {
        |                  ^^^^
     ");
     assert_snapshot!(with("maxInFlight: 8", "maxInFlight: 0"), @r"
-    web.yaml:11:5: spec.policy: maxInFlight: 0 would never let the run go on: write 1 or more
+    web.yaml:11:5: spec.policy: maxInFlight: must be at least 1
        |
     11 |     steps: [10%, 3, '100%']
        |     ^

@@ -11,7 +11,7 @@ impl Record {
         let run = self.run.as_ref()?;
         let time = |at: Timestamp| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string();
         if run.started.run != known.started.run {
-            return Some(format!("{} began run {} at {}", run.by, run.started.run, time(run.at)));
+            return Some(format!("{} started run {} at {}", run.by, run.started.run, time(run.at)));
         }
         if run.stage == known.stage && run.resumed == known.resumed {
             return None;

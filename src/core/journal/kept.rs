@@ -102,8 +102,8 @@ impl KeptRun {
         let mut intents = BTreeMap::new();
         for pod in self.pods {
             let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Illegal {
-                entry: "the run that is kept",
-                state: format!("with pod {} pointing at a baseline that is not there", pod.name),
+                entry: "the run snapshot",
+                state: format!("with pod {} referring to a missing baseline", pod.name),
             })?;
             let KeptPod { uid, name, restarts, fate, settled, .. } = pod;
             intents.insert(uid, Intent { name, baseline, restarts, fate, settled });

@@ -60,7 +60,7 @@ pub struct Validated<'a> {
 pub enum JournalError {
     #[error("the record was written by a newer kubectl-kapr (schema {0}, this one reads {SCHEMA}): use that version")]
     NewerSchema(u32),
-    #[error("the record does not fit together: {entry} came {state}")]
+    #[error("the record is inconsistent: {entry} appears {state}")]
     Illegal { entry: &'static str, state: String },
 }
 

@@ -401,7 +401,7 @@ impl Run {
         for pod in pods {
             let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Illegal {
                 entry: "taken",
-                state: format!("with pod {} pointing at a baseline that is not there", pod.name),
+                state: format!("with pod {} referring to a missing baseline", pod.name),
             })?;
             let fate = Fate::Taken { step };
             let intent = Intent { name: pod.name, baseline, restarts: pod.restarts, fate, settled: None };

@@ -165,13 +165,17 @@ impl fmt::Display for Cause {
             }
             Self::NotReplaced { pod, message, waited } => write!(f, "pod {pod}: {message} after {}", long(waited)),
             Self::ResizeFailed { pod, message } => write!(f, "pod {pod}: the resize failed: {message}"),
-            Self::Refused { pod, message } => write!(f, "pod {pod}: the API server refused the resize: {message}"),
-            Self::NamespaceLimit { pod, message } => write!(f, "pod {pod}: the namespace leaves no room: {message}"),
+            Self::Refused { pod, message } => write!(f, "pod {pod}: the API server rejected the resize: {message}"),
+            Self::NamespaceLimit { pod, message } => {
+                write!(f, "pod {pod}: rejected by a ResourceQuota or LimitRange: {message}")
+            }
             Self::ResizeTimeout { pod, state, waited } => {
                 write!(f, "pod {pod}: not at target after {}, still {state}", long(waited))
             }
-            Self::NotSent { pod, waited } => write!(f, "pod {pod}: the patch did not get through in {}", long(waited)),
-            Self::Diverged { pod, message } => write!(f, "pod {pod}: the node settled on other values: {message}"),
+            Self::NotSent { pod, waited } => {
+                write!(f, "pod {pod}: the patch could not be applied within {}", long(waited))
+            }
+            Self::Diverged { pod, message } => write!(f, "pod {pod}: the node applied different values: {message}"),
             Self::NotReady { pod, waited } => write!(f, "pod {pod}: at target but not ready after {}", long(waited)),
             Self::Unhealthy { pod, container, message } => write!(f, "pod {pod}, container {container}: {message}"),
             Self::Analysis { evaluator, message, seen, .. } => {
@@ -182,14 +186,14 @@ impl fmt::Display for Cause {
                 };
                 write!(f, "{evaluator}: {message}{times}")
             }
-            Self::Inconclusive { evaluator, message } => write!(f, "{evaluator} could not tell: {message}"),
+            Self::Inconclusive { evaluator, message } => write!(f, "{evaluator} was inconclusive: {message}"),
             Self::StartupFailed(failure) => write!(f, "startup check failed: {failure}"),
             Self::StartupInconclusive { message } => write!(f, "startup check inconclusive: {message}"),
-            Self::NothingLeft { message } if message.is_empty() => write!(f, "no pod is left that this run may resize"),
+            Self::NothingLeft { message } if message.is_empty() => write!(f, "no eligible pod is left to resize"),
             Self::NothingLeft { message } => f.write_str(message),
-            Self::Displaces { pods } => write!(f, "the scheduler ended other pods to make room: {}", pods.join(", ")),
+            Self::Displaces { pods } => write!(f, "the scheduler preempted other pods: {}", pods.join(", ")),
             Self::WorkloadGone { message } => write!(f, "{message}"),
-            Self::Asked { by } => write!(f, "rollback asked by {by}"),
+            Self::Asked { by } => write!(f, "rollback requested by {by}"),
         }
     }
 }

@@ -127,11 +127,11 @@ impl World {
             match effect {
                 Effect::Record(entries) => self.write(entries),
                 Effect::Resize(resize) => self.patch(&resize),
-                Effect::ReadBudgets => panic!("there is no budget in these worlds"),
-                Effect::Evict(target) => panic!("no eviction in these worlds, but {target:?}"),
-                Effect::Ask(questions) => panic!("no analysis in these worlds, but {questions:?}"),
+                Effect::ReadBudgets => panic!("unexpected PDB read"),
+                Effect::Evict(target) => panic!("unexpected eviction: {target:?}"),
+                Effect::Ask(questions) => panic!("unexpected queries: {questions:?}"),
                 effect @ (Effect::Keep(_) | Effect::Adopt(_) | Effect::LetGo | Effect::Startup(_)) => {
-                    panic!("nothing is persisted in these worlds, but {effect:?}")
+                    panic!("unexpected effect: {effect:?}")
                 }
             }
         }

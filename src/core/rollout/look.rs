@@ -278,7 +278,7 @@ impl Scene<'_> {
         let policy = &self.run.started.policy;
         match pod.stand {
             Stand::Sent { .. } | Stand::Moving(_) => true,
-            // What it asks for may still be given to it.
+            // Its pending spec may still be applied.
             Stand::Due { .. } => !pod.seen.ready || pod.seen.busy && pod.seen.asks != Asks::Baseline,
             Stand::There { .. } | Stand::Bad(..) => !pod.seen.ready,
             Stand::Free | Stand::Barred { .. } | Stand::Back | Stand::Kept(_) | Stand::Foreign(_) => {
@@ -430,7 +430,7 @@ impl Scene<'_> {
             return Verdict::GiveUp(cause.words().into());
         }
         if matches!(pod.stand, Stand::Due { tries: 1.., .. }) && limits.over(began, policy.resize_timeout) {
-            return Verdict::GiveUp("the patch did not get through".into());
+            return Verdict::GiveUp("the patch could not be applied".into());
         }
         if let Stand::Moving(state) = &pod.stand {
             let is_deferred = matches!(state, ResizeState::Deferred(_));
@@ -465,8 +465,8 @@ impl Verdict {
     }
 }
 
-const FOREIGN: &str = "somebody else changed its resources";
-const STILL_ASKS: &str = "what it asks for could not be taken back";
+const FOREIGN: &str = "another client changed its resources";
+const STILL_ASKS: &str = "its pending resize could not be cancelled";
 
 /// Whether the kubelet has not started the resize, so that restarts cannot be attributed to it.
 const fn is_untouched(stand: &Stand) -> bool {

@@ -111,9 +111,9 @@ impl Budget {
     pub fn hopeless(&self) -> Option<String> {
         match self {
             Self::Unreadable { message } => Some(format!("its PodDisruptionBudgets cannot be read: {message}")),
-            Self::Hopeless { name, message } => {
-                Some(format!("PodDisruptionBudget {name} never lets it go: {message}; minAvailable as a number would"))
-            }
+            Self::Hopeless { name, message } => Some(format!(
+                "PodDisruptionBudget {name} never allows a disruption: {message}; set minAvailable to an integer"
+            )),
             Self::Unknown | Self::Unlimited | Self::Limited { .. } => None,
         }
     }

@@ -231,7 +231,7 @@ impl Pod {
     /// The user-visible state and its message.
     pub(super) fn shown(&self) -> Option<(PodState, String)> {
         let words = match (&self.stand, &self.aim) {
-            _ if self.keeps_others() => "it keeps what it has, and asks for nothing more".to_owned(),
+            _ if self.keeps_others() => "left at its current values, with no resize pending".to_owned(),
             (Stand::Due { .. } | Stand::Sent { .. }, Aim::AsItIs(why))
             | (Stand::Kept(why) | Stand::Foreign(why), _) => why.to_string(),
             (Stand::Moving(state), _) => words(state).to_owned(),

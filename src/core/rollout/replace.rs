@@ -87,9 +87,9 @@ pub(super) fn look(
         return Leaving::On;
     }
     let message = match pods[waited.uid].asked {
-        _ if waited.there == 0 => "it was evicted, and no successor with the values is ready",
-        Some(_) => "its eviction did not get through",
-        None => "it should be evicted, and no more pods may be away",
+        _ if waited.there == 0 => "it was evicted, and no replacement with the values is ready",
+        Some(_) => "its eviction did not complete",
+        None => "its eviction is blocked by --max-unavailable",
     };
     let pod = run.intents[waited.uid].name.clone();
     let waited = observation.steady.since(waited.since);

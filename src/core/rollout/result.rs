@@ -281,7 +281,7 @@ pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, intent: &Intent) -> Po
         }
         // NotRestored and Gone take precedence over Skipped.
         Fate::Skipped if !matches!(shown, Some((PodState::NotRestored | PodState::Gone, _))) => {
-            (PodState::Skipped, "left out: stayed Deferred".to_owned())
+            (PodState::Skipped, "stayed Deferred past --deferred-timeout".to_owned())
         }
         Fate::Taken { .. } | Fate::Released | Fate::Skipped | Fate::Evicted | Fate::Foreign => {
             shown.unwrap_or((PodState::Chosen, String::new()))

@@ -92,7 +92,7 @@ impl Rollout {
         let is_full = self.sum.touched() >= places.wanted;
         // A skipped pod frees its slot once it is restored.
         if self.sum.taken == 0 && is_full && self.sum.open == 0 {
-            let message = "no pod of this step is left that could prove the change: others have changed them, or they were left out";
+            let message = "no pod is left to validate this step: all were skipped or changed by other clients";
             self.roll_back(Cause::NothingLeft { message: message.to_owned() }, observation, out);
             return true;
         }
@@ -118,7 +118,7 @@ impl Rollout {
             return Some(places);
         }
         if places.keeps_losing {
-            let message = format!("{} pods went away before this step had proven the change", self.sum.lost);
+            let message = format!("{} pods were lost before this step could validate the change", self.sum.lost);
             self.roll_back(Cause::NothingLeft { message }, observation, out);
             return None;
         }
@@ -323,7 +323,7 @@ impl Rollout {
         let (uid, is_late) =
             (waited.uid.clone(), out.limits.over(waited.since, self.run.started.policy.deferred_timeout));
         if let Some(pod) = self.pods.get_mut(&uid).filter(|_| is_late) {
-            pod.stand = Stand::Kept("it was evicted, and no successor is ready".into());
+            pod.stand = Stand::Kept("it was evicted, and no replacement is ready".into());
         }
         is_late
     }

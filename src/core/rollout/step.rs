@@ -257,7 +257,7 @@ impl Rollout {
             }
             if let ResizeAnswer::TooMany { wait, .. } = answer {
                 if self.pace == Pace::Full {
-                    let message = "the API server has too many requests: patches go out more slowly".to_owned();
+                    let message = "the API server is throttling requests: sending patches more slowly".to_owned();
                     out.events.push(Event::Notice { level: Level::Info, message });
                 }
                 self.pace = self.pace.slowed(self.sum.sending, observation.steady, observation.steady + *wait);

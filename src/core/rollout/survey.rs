@@ -64,7 +64,7 @@ pub fn survey(
         let mut pod = look_at(scene, uid, observation.pods.get(uid), known.as_ref())?;
         let intent = rollout.run.intents.get(uid);
         if matches!(pod.stand, Stand::Due { .. }) && intent.is_some_and(|intent| stuck.contains(&intent.name)) {
-            pod.stand = Stand::Kept("it could not be put back".into());
+            pod.stand = Stand::Kept("it could not be restored".into());
         }
         if is_aborted && intent.is_some_and(|intent| intent.fate != Fate::Foreign) {
             if pod.seen.asks == Asks::Baseline && matches!(pod.stand, Stand::Foreign(_)) {

@@ -105,32 +105,34 @@ impl WaitReason {
     /// The end condition, phrased to follow "until".
     pub fn ends_when(&self) -> &'static str {
         match self {
-            Self::Resizing { .. } => "pod status shows the new values, or --resize-timeout ends it",
-            Self::Deferred { .. } => "the node has room, or --deferred-timeout ends it",
-            Self::Readiness { .. } => "the readiness probes pass, or --resize-timeout ends it",
-            Self::Boosted { .. } => "that is taken back, or --resize-timeout ends it",
-            Self::StayingReady { .. } => "that time is over",
+            Self::Resizing { .. } => "pod status shows the new values or --resize-timeout expires",
+            Self::Deferred { .. } => "the node has capacity or --deferred-timeout expires",
+            Self::Readiness { .. } => "the readiness probes pass or --resize-timeout expires",
+            Self::Boosted { .. } => "the boost is reverted or --resize-timeout expires",
+            Self::StayingReady { .. } => "that time has elapsed",
             Self::Pause => "the pause is over",
             Self::Settling { .. } => "every resized pod has been at target and ready for the whole window",
-            Self::Metrics => "the metrics server has answered",
-            Self::SecondLook { .. } => "a second window has passed that does not overlap the first",
-            Self::AnotherLook { .. } | Self::MetricsAgain { .. } => "a look can tell, or --analysis-timeout ends it",
+            Self::Metrics => "Prometheus responds",
+            Self::SecondLook { .. } => "a second, non-overlapping window has passed",
+            Self::AnotherLook { .. } | Self::MetricsAgain { .. } => {
+                "a measurement is conclusive or --analysis-timeout expires"
+            }
             Self::Unavailable { .. } => "a restarting pod is ready again",
-            Self::Evicting { .. } => "they have left, or --deferred-timeout ends it",
-            Self::Successor { .. } => "it is ready, or --deferred-timeout ends it",
-            Self::Startup { .. } => "it stays ready or fails, or --resize-timeout ends it",
-            Self::TrialDeletion { .. } => "it is gone, or --resize-timeout ends it",
-            Self::Replacement { .. } => "a new pod exists, or --deferred-timeout ends it",
+            Self::Evicting { .. } => "they are gone or --deferred-timeout expires",
+            Self::Successor { .. } => "it is ready or --deferred-timeout expires",
+            Self::Startup { .. } => "it stays ready, it fails, or --resize-timeout expires",
+            Self::TrialDeletion { .. } => "it is gone or --resize-timeout expires",
+            Self::Replacement { .. } => "a new pod exists or --deferred-timeout expires",
             Self::Budget { .. } => "the PodDisruptionBudget allows a disruption",
-            Self::NoPods => "there is an eligible pod, or --resize-timeout ends it",
-            Self::Persistence => "a dry run shows that they act",
-            Self::Template => "its controller takes the pods for those of the new template",
-            Self::Delivery => "it has come, or --hold-timeout ends it",
+            Self::NoPods => "there is an eligible pod or --resize-timeout expires",
+            Self::Persistence => "a dry run shows that they are active",
+            Self::Template => "its controller treats the pods as up to date",
+            Self::Delivery => "it is applied or --hold-timeout expires",
             Self::Restoring { .. } => "pod status shows them",
-            Self::Holder { .. } => "it is seen to live, or was silent for all that time",
-            Self::Operator => "kubectl kapr resume, rollback or abort takes it up",
-            Self::Cluster { .. } => "the API server answers again",
-            Self::Answers { .. } => "the API server has answered",
+            Self::Holder { .. } => "it is renewed or expires",
+            Self::Operator => "you run kubectl kapr resume, rollback or abort",
+            Self::Cluster { .. } => "the API server responds again",
+            Self::Answers { .. } => "the API server responds",
         }
     }
 }
@@ -142,46 +144,48 @@ impl fmt::Display for WaitReason {
                 write!(f, "the node to resize {pod}{}{}", others(*pods), doing(state, message))
             }
             Self::Deferred { pods, pod, message } => {
-                write!(f, "room on a node for {pod}{}{}", others(*pods), tail(&brief(message)))
+                write!(f, "node capacity for {pod}{}{}", others(*pods), tail(&brief(message)))
             }
             Self::Readiness { pods: 1, pod } => write!(f, "pod {pod} to be ready"),
-            Self::Readiness { pods, pod } => write!(f, "{} to be ready, {pod} among them", count(*pods)),
+            Self::Readiness { pods, pod } => write!(f, "{} to be ready, including {pod}", count(*pods)),
             Self::Boosted { pods, pod } => {
-                write!(f, "{} with more CPU for the start, {pod} among them", count(*pods))
+                write!(f, "{} with a startup CPU boost, including {pod}", count(*pods))
             }
             Self::StayingReady { pods, min_ready } => {
                 write!(f, "{} to stay ready for {}", count(*pods), humantime::format_duration(*min_ready))
             }
             Self::Pause => write!(f, "the pause after the step"),
-            Self::Settling { pod } if pod.is_empty() => write!(f, "the settle gate of the analysis"),
-            Self::Settling { pod } => write!(f, "the settle gate of the analysis, {pod} the last"),
-            Self::Metrics => write!(f, "the metrics server"),
-            Self::SecondLook { evaluator } => write!(f, "a second look: {evaluator} failed once"),
-            Self::AnotherLook { evaluator, message } => write!(f, "another look at {evaluator}{}", tail(message)),
+            Self::Settling { pod } if pod.is_empty() => write!(f, "pods to settle before the analysis"),
+            Self::Settling { pod } => write!(f, "pods to settle before the analysis, {pod} last"),
+            Self::Metrics => write!(f, "Prometheus"),
+            Self::SecondLook { evaluator } => write!(f, "a second measurement: {evaluator} failed once"),
+            Self::AnotherLook { evaluator, message } => {
+                write!(f, "another measurement of {evaluator}{}", tail(message))
+            }
             Self::MetricsAgain { errors, message } => {
-                write!(f, "the metrics server to answer ({errors} failed so far{})", aside(message))
+                write!(f, "Prometheus to respond ({errors} failed so far{})", aside(message))
             }
             Self::Unavailable { max_unavailable } => {
-                write!(f, "restarting pods to come back (at most {max_unavailable} at a time)")
+                write!(f, "restarting pods to be ready (at most {max_unavailable} at a time)")
             }
             Self::Startup { pod } => write!(f, "pod {pod} to start"),
             Self::TrialDeletion { pod } => write!(f, "trial pod {pod} to terminate"),
             Self::Replacement { pod } => write!(f, "pod {pod} to be replaced"),
-            Self::Successor { pod } => write!(f, "the successor of pod {pod}"),
-            Self::Evicting { pods: 1, pod } => write!(f, "pod {pod} to leave for another node"),
-            Self::Evicting { pods, pod } => write!(f, "{} to leave for other nodes, {pod} among them", count(*pods)),
+            Self::Successor { pod } => write!(f, "the replacement of pod {pod}"),
+            Self::Evicting { pods: 1, pod } => write!(f, "pod {pod} to be evicted"),
+            Self::Evicting { pods, pod } => write!(f, "{} to be evicted, including {pod}", count(*pods)),
             Self::Budget { name } => write!(f, "PodDisruptionBudget {name:?}, which allows no disruption now"),
-            Self::NoPods => write!(f, "an eligible pod: the workload has none at the moment"),
-            Self::Persistence => write!(f, "the admission policies that keep the values"),
-            Self::Template => write!(f, "the template to take the values, without a pod being replaced"),
-            Self::Delivery => write!(f, "the manifest with the values; no pod is replaced meanwhile"),
+            Self::NoPods => write!(f, "an eligible pod: the workload currently has none"),
+            Self::Persistence => write!(f, "the admission policies that persist the values"),
+            Self::Template => write!(f, "the template to be updated without replacing pods"),
+            Self::Delivery => write!(f, "the manifest with the values; pod replacement is paused"),
             Self::Restoring { pods, pod, state, message } => {
                 write!(f, "the old values of {pod}{}{}", others(*pods), doing(state, message))
             }
-            Self::Holder { workload, holder } => write!(f, "a sign of life of {holder}, who holds {workload}"),
-            Self::Operator => write!(f, "somebody to go on with the run: nobody works on it"),
+            Self::Holder { workload, holder } => write!(f, "the lease on {workload}, held by {holder}"),
+            Self::Operator => write!(f, "the run to be resumed: no process is running it"),
             Self::Cluster { message } => write!(f, "the API server{}", tail(message)),
-            Self::Answers { pods } => write!(f, "the answer to the patch of {}", count(*pods)),
+            Self::Answers { pods } => write!(f, "the response to the patch of {}", count(*pods)),
         }
     }
 }

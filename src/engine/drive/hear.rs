@@ -48,7 +48,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
                     if self.record_gone && self.sighting.known_workload().is_some() && self.namespace_ends {
                         self.workload.due = Instant::now() + LOOK_EVERY;
                     } else if self.record_gone && self.sighting.known_workload().is_some() {
-                        let message = "the record of the run was removed while it worked".to_owned();
+                        let message = "the record was deleted during the run".to_owned();
                         self.stop = Some(Stop::Refused { message });
                     }
                 }
@@ -84,7 +84,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
             && let Some(workload) = self.sighting.known_workload()
         {
             self.pods = self.by.cluster.watch(&workload, None);
-            let message = format!("nothing was heard of the pods for {}s; they are listed again", gap.as_secs());
+            let message = format!("no pod updates were processed for {}s; relisting pods", gap.as_secs());
             self.sighting.note(PodChange::Blind(message), since);
             self.listing_until = Some(Instant::now() + LISTS_WITHIN);
         }
@@ -95,7 +95,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         self.pulse.look(now);
         let unsafe_hold = !self.hold.is_safe();
         let known = self.unsafe_hold.take().filter(|_| unsafe_hold);
-        let words = || (now, "the lease could not be renewed for too long".to_owned());
+        let words = || (now, "the lease was not renewed in time".to_owned());
         self.unsafe_hold = known.or_else(|| unsafe_hold.then(words));
         self.time.pass(self.silence().is_some(), self.pulse.heard, STOOD_STILL);
     }

@@ -29,7 +29,7 @@ use crate::store::{Store, StoreError};
 const LAST_ANSWER: Duration = Duration::from_secs(2);
 
 /// The retry reason for a request that is held back.
-const LEASE_FIRST: &str = "the lease has to be renewed first";
+const LEASE_FIRST: &str = "the lease must be renewed first";
 
 impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
     /// Performs effects in order. Returns `false` if the process must stop, skipping the remaining effects.
@@ -173,7 +173,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         let now = self.by.clock.now();
         match journal.write_again(self.by.store, entries, now).await {
             Ok(Appended::Done) => {
-                let message = "the record of the run was removed while it worked; it was written again".to_owned();
+                let message = "the record was deleted during the run and has been recreated".to_owned();
                 report(now, &Event::Notice { level: Level::Warning, message });
             }
             Ok(Appended::Lost | Appended::Vanished) => self.stop = Some(lost_to_somebody()),

@@ -29,7 +29,7 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web is active or has succeeded"]);
     assert_eq!(run(VALIDATED).code, Some(0));
 
-    let lost = "The template of deployment/web has app: requests.memory 64Mi: the successors lose the validated values of run 1. \
+    let lost = "The template of deployment/web has app: requests.memory 64Mi: replacement pods lose the validated values of run 1. \
                 `kubectl kapr export deployment/web -n shop` keeps them.";
     let planned = run(&["evict", "deploy/web", "--dry-run=client"]);
     assert!(planned.stderr.contains(&format!("Warning: {lost}\n")), "{planned:?}");

@@ -39,9 +39,9 @@ fn many() -> Vec<u8> {
 #[case::wrong_setting(&with("  containers:\n  - name: app\n    requests: {cpu: 1}\n  policy: {onDeferred: fial}\n"),
     &["file.yaml:8:24", "did you mean \"fail\"?"])]
 #[case::no_time(&with("  containers:\n  - name: app\n    requests: {cpu: 1}\n  policy: {resizeTimeout: 0s}\n"),
-    &["file.yaml:8:11", "resizeTimeout: nothing can be done in no time"])]
+    &["file.yaml:8:11", "resizeTimeout: must be greater than zero"])]
 #[case::for_ages(&with("  containers:\n  - name: app\n    requests: {cpu: 1}\n  policy: {pause: 900y}\n"),
-    &["file.yaml:8:11", "pause: more than a year"])]
+    &["file.yaml:8:11", "pause: must be at most 365d"])]
 #[case::wrong_kind(b"apiVersion: v1\nkind: Secret\ndata: {token: aGVsbG8=}\n", &["file.yaml:", "Secret"])]
 #[case::too_large(&vec![b'#'; 257 << 20], &["file.yaml is 257.0 MiB: a recommendation file may be at most 256 MiB"])]
 #[case::alias_bomb(&bomb(), &["file.yaml:", "too much alias expansion"])]
@@ -96,16 +96,16 @@ fn a_blocked_pipe_prints_a_notice() {
 }
 
 #[rstest]
-#[case::timeout(&["--timeout=0s"], &["--timeout", "nothing can be done in no time"])]
-#[case::resize_timeout(&["--resize-timeout=0s"], &["--resize-timeout", "nothing can be done in no time"])]
-#[case::pause(&["--pause=9999999y"], &["--pause", "more than a year"])]
-#[case::largest(&["--timeout=18446744073709551615s"], &["--timeout", "more than a year"])]
-#[case::request_timeout(&["--request-timeout=18446744073709551615"], &["--request-timeout", "more than a year"])]
+#[case::timeout(&["--timeout=0s"], &["--timeout", "must be greater than zero"])]
+#[case::resize_timeout(&["--resize-timeout=0s"], &["--resize-timeout", "must be greater than zero"])]
+#[case::pause(&["--pause=9999999y"], &["--pause", "must be at most 365d"])]
+#[case::largest(&["--timeout=18446744073709551615s"], &["--timeout", "must be at most 365d"])]
+#[case::request_timeout(&["--request-timeout=18446744073709551615"], &["--request-timeout", "must be at most 365d"])]
 #[case::no_duration(&["--pause=soon"], &["--pause", "\"soon\" is not a duration", "such as 30s, 5m or 1h30m"])]
 #[case::no_pods(&["--max-in-flight=0"], &["--max-in-flight", "1 or more"])]
 #[case::too_many(&["--max-in-flight=99999999999999999999"], &["--max-in-flight"])]
-#[case::no_step(&["--steps="], &["--steps", "there is no step"])]
-#[case::shrinking(&["--steps=50%,10%"], &["--steps", "steps only grow"])]
+#[case::no_step(&["--steps="], &["--steps", "no steps given"])]
+#[case::shrinking(&["--steps=50%,10%"], &["--steps", "steps must not decrease"])]
 #[case::beyond(&["--steps=101%"], &["--steps", "1% to 100%"])]
 #[case::unknown_key(&["--set=app=request.cpu=1"], &["did you mean \"requests.cpu\"?", "column 5"])]
 #[case::wrong_unit(&["--set=app=requests.cpu=1Qi"], &["column 18", "is not a quantity"])]

@@ -121,8 +121,8 @@ async fn who_had_to_leave_is_in_the_result_and_in_the_report() {
     desk.run(&rollout).refused(7, &["shop/spare", "--allow-preemption"]);
     let ran = desk.run(&[&rollout[..], &["--allow-preemption"]].concat());
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    let words = "1 pod of others, ended by the scheduler: shop/spare";
-    assert!(ran.stdout.contains(&format!("made room     {words}\n")), "{}", ran.stdout);
+    let words = "1 pod preempted by the scheduler: shop/spare";
+    assert!(ran.stdout.contains(&format!("preempted     {words}\n")), "{}", ran.stdout);
     let json = |verb: &str| -> Value {
         serde_json::from_str(&desk.run(&[verb, "deploy/web", "-n", "shop", "-o", "json"]).stdout).unwrap()
     };

@@ -53,7 +53,7 @@ async fn a_run_says_before_and_after_what_new_pods_get() {
     assert!(one_line(&ran.stderr).contains(note), "{ran:?}");
     assert!(one_line(&ran.stdout).contains("New pods still get 100m CPU."), "{ran:?}");
     let undone = run(&["rollback", "deploy/web", "--yes"]);
-    let again = "The next change of the template brings 150m CPU, as before this run.";
+    let again = "The next template change applies 150m CPU, as before this run.";
     assert!(one_line(&undone.stdout).contains(again), "{undone:?}");
 
     let argo = r#"{"metadata": {"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:shop/web"}}}"#;

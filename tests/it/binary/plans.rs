@@ -9,7 +9,7 @@ async fn a_forgotten_percent_sign_and_a_full_node_are_seen_before_the_run() {
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
     let doubts = [
         "step 10 means 10 pods, and 3 are eligible; did you mean 10%?",
-        "one pod goes first",
+        "a one-pod step is added first",
         "has room for at most 2 of 3 pods",
     ];
     let wanted = ["deploy/web", "--set=app=requests.cpu=6", "--steps=10,50"];

@@ -40,7 +40,7 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     run(&["plan", "--from", "web"]).refused(2, &["write vpa/NAME"]);
     run(&["revision", "--from", "vpa/web"]).refused(2, &["this command runs offline"]);
     let set = ["--set", "app=requests.cpu=1"];
-    run(&[&["rollout", "deploy/web", "--follow"], &set[..]].concat()).refused(2, &["--follow needs a source"]);
+    run(&[&["rollout", "deploy/web", "--follow"], &set[..]].concat()).refused(2, &["--follow requires a source"]);
     cluster.is_untouched();
 }
 
@@ -90,7 +90,7 @@ async fn follow_supersedes_a_run_when_the_source_changes() {
     assert!(kill.success());
     let ended = super::process::Ended::from(child.wait_with_output().unwrap());
     assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert!(ended.stdout.contains("this run gives way to it"), "{}", ended.stdout);
+    assert!(ended.stdout.contains("superseding this run"), "{}", ended.stdout);
     let started = ended.stdout.lines().filter(|line| line.contains("\"kind\":\"Started\"")).collect::<Vec<_>>();
     assert_eq!(started.len(), 2, "{}", ended.stdout);
     assert!(started[1].contains("\"supersedes\":1"), "{}", started[1]);

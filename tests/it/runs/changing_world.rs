@@ -187,7 +187,7 @@ async fn a_record_that_somebody_removes_is_written_again_and_the_run_goes_on() {
         let ann = stage.actor("ann");
         let result = ann.act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
         assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence), "after {seconds} s");
-        assert!(ann.told().iter().any(|event| event.to_string().contains("it was written again")), "{seconds} s");
+        assert!(ann.told().iter().any(|event| event.to_string().contains("has been recreated")), "{seconds} s");
         assert!(stage.all_have("150m"), "after {seconds} s: {:?}", stage.cpus());
         let run = stage.record().await.run.unwrap();
         assert!(run.is_ended() && run.intents.len() == 11, "after {seconds} s: {run:?}");

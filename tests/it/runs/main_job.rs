@@ -275,7 +275,7 @@ async fn what_a_rollback_comes_back_to_is_named_where_it_is_not_the_template() {
     let undone = last.act(Wish::RollBack).await.unwrap();
     assert_eq!(last.told()[0]["undoes"], true);
     let words = kapr::render::wording::outcome(&undone).2;
-    let want = "rolled back: every pod was seen back at its old values (app: requests.cpu 150m, as run 1 left it)";
+    let want = "rolled back: every pod is back at its old values (app: requests.cpu 150m, as run 1 left it)";
     assert_eq!(words, want);
     let last = undone.next.last().unwrap();
     assert_eq!(last, "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m");
@@ -289,7 +289,7 @@ async fn a_rollback_counts_the_pods_that_are_not_back_at_the_template() {
     let _ = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=170m", policy())).await.unwrap();
     let undone = stage.actor("ann").act(Wish::RollBack).await.unwrap();
     let words = kapr::render::wording::outcome(&undone).2;
-    let want = "every pod was seen back at its old values (app: requests.cpu 150m on 6 pods, as run 1 left it)";
+    let want = "every pod is back at its old values (app: requests.cpu 150m on 6 pods, as run 1 left it)";
     assert!(words.ends_with(want), "{words}");
 }
 
