@@ -1,4 +1,4 @@
-//! The world changes while a run is at work.
+//! Cluster changes during a run.
 
 use kapr::core::journal::Fate;
 use rstest::rstest;
@@ -12,7 +12,7 @@ const SET: &str = "app=requests.cpu=25m";
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_pod_that_somebody_else_resized_is_left_alone(#[values(V1_38)] version: Version) {
+fn a_pod_that_another_client_resized_is_left_alone(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "foreign");
     place.start(&deployment("web", 3), 3);
     let mut running = place.spawn_rollout("web", SET, &["--steps=2,100%", "--pause=3s"]);
@@ -40,7 +40,7 @@ fn a_pod_that_somebody_else_resized_is_left_alone(#[values(V1_38)] version: Vers
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn pods_that_are_added_are_taken_too(#[values(V1_38)] version: Version) {
+fn scaled_up_pods_are_resized(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "scaled");
     place.start(&deployment("web", 2), 2);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=20s"]);
@@ -53,7 +53,7 @@ fn pods_that_are_added_are_taken_too(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_taken_pod_that_is_deleted_is_replaced_by_another(#[values(V1_38)] version: Version) {
+fn a_deleted_selected_pod_gets_a_substitute(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "replaced");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", SET, &["--steps=2,3", "--pause=4s"]);
@@ -79,7 +79,7 @@ fn a_workload_that_is_deleted_ends_the_run(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn pods_that_outlive_their_workload_are_brought_back(#[values(V1_38)] version: Version) {
+fn orphaned_pods_are_restored(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "orphans");
     place.start(&deployment("web", 3), 3);
     let mut running = place.spawn_rollout("web", SET, &["--steps=2,100%", "--pause=120s"]);

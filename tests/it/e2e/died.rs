@@ -1,4 +1,4 @@
-//! The process goes away: killed, interrupted, out of time. Another one finishes the run from an empty home.
+//! A process is killed, interrupted or times out, and another one with an empty home directory finishes the run.
 
 use kapr::core::journal::{Run, Stage};
 use kapr::core::rollout::outcome::{Ending, Stop};
@@ -12,7 +12,7 @@ use super::manifest::{CPU, container, deployment, restarting, workload};
 const SET: &str = "app=requests.cpu=25m";
 const STEPS: [&str; 2] = ["--steps=1,2,100%", "--pause=3s"];
 
-/// What is the same of two runs however often they were interrupted.
+/// The parts of a run that must not depend on interruptions.
 fn outcome(run: &Run) -> (Stage, Vec<usize>, usize) {
     let mut stage = run.stage.clone();
     if let Stage::Ended { at, .. } = &mut stage {
@@ -31,9 +31,9 @@ fn validated(run: &Run) {
 /// The moment at which the process is killed.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Moment {
-    /// The intent is in the record; patches may be out.
+    /// The selection is recorded, and patches may be in flight.
     Taking,
-    /// The first pod was seen on its way.
+    /// The first pod's resize is in flight.
     Resizing,
     /// Every pod of the step is at target.
     Pausing,
@@ -47,7 +47,7 @@ fn wait_until(running: &mut Running, step: usize, moment: Moment) {
     });
 }
 
-// Every step and every moment, but not every pair of them: each costs the minute of the lease.
+// Covers every step and every moment, but not every pair: each case waits a minute for the lease.
 #[rstest]
 #[case::first(0, Moment::Taking)]
 #[case::second(1, Moment::Resizing)]
@@ -63,12 +63,12 @@ fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] moment: Moment, #[v
 
     let resumed = place.spawn(&["resume", "deployment/web", "--yes", "-o=json"]).end().expect(0);
     assert_eq!(resumed.result()["run"], 1);
-    assert_eq!(resumed.events()[0]["on"]["reason"], "Holder", "says whom it waits for");
+    assert_eq!(resumed.events()[0]["on"]["reason"], "Holder", "must report the wait for the lease");
     place.assert_all_at("web", "requests.cpu", "25m");
     validated(&place.last_run("web"));
     // No pod was patched twice.
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
-    // What was passed is not repeated.
+    // Passed steps are not repeated.
     let repeated =
         resumed.of_kind("StepPassed").iter().filter(|event| event["step"].as_u64() < Some(step as u64)).count();
     assert_eq!(repeated, 0);
@@ -78,7 +78,7 @@ fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] moment: Moment, #[v
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn killed_in_the_rollback_and_resumed(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "undone");
-    // Restarting pods come back one by one, which leaves time to be killed in between.
+    // Restarting pods are restored one at a time, which leaves time for the kill.
     place.start(&workload("Deployment", "web", 3, vec![restarting(container("app"), "cpu")]), 3);
     place.rollout("web", SET, &["--steps=100%"]).expect(0);
     let mut running = place.spawn(&["rollback", "deployment/web", "--yes", "-o=json"]);
@@ -114,7 +114,7 @@ fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_
     let number = if signal == "INT" { 2 } else { 15 };
     let run = place.last_run("web");
     assert_eq!(run.stopped, Some(Stop::Interrupted { signal: number }));
-    assert_eq!(place.holder("web"), None, "the lease was given back");
+    assert_eq!(place.holder("web"), None, "the lease was released");
     assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
 
     place.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).end().expect(0);
@@ -123,13 +123,13 @@ fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn out_of_time_and_run_again(#[values(V1_38)] version: Version) {
+fn timed_out_and_run_again(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "timeout");
     place.start(&deployment("web", 4), 4);
     let stopped = place.rollout("web", SET, &["--steps=1,2,100%", "--pause=4s", "--timeout=6s"]).expect(5);
     assert_eq!(stopped.result()["outcome"], "TimedOut");
     assert_eq!(place.last_run("web").stopped, Some(Stop::TimedOut));
-    // The same command goes on where it stopped.
+    // The same command resumes the run.
     let ran = place.rollout("web", SET, &STEPS).expect(0);
     assert_eq!((&ran.result()["run"], &ran.events()[0]["resumed"]), (&1.into(), &true.into()));
     validated(&place.last_run("web"));

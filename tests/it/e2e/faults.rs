@@ -1,4 +1,4 @@
-//! The real binary behind a proxy that makes one request in ten go wrong, and with credentials that change under it.
+//! The real binary behind a proxy that fails one request in ten, and with credentials that are revoked during a run.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use crate::proxy::{Asked, Proxy, Wrong};
 const SET: &str = "app=requests.cpu=25m";
 const FLAGS: [&str; 2] = ["--steps=1,50%,100%", "--pause=3s"];
 
-/// One request in ten, in every way that a network and an API server know.
+/// Injects a network or API server fault into one request in ten.
 fn one_in_ten(seed: u64) -> (impl Fn(&Asked) -> Wrong + Send + Sync + 'static, Arc<Mutex<u32>>) {
     let (dice, count) = (Mutex::new(Dice(seed)), Arc::new(Mutex::new(0)));
     let counted = count.clone();
@@ -46,7 +46,7 @@ fn one_in_ten(seed: u64) -> (impl Fn(&Asked) -> Wrong + Send + Sync + 'static, A
     (hook, count)
 }
 
-/// A run through the proxy, tried again by a person when it was turned away at the very beginning.
+/// Runs through the proxy, retrying a run that failed to start as a user would.
 fn run(place: &Place, name: &str, proxy: &Proxy) -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("config");
@@ -65,7 +65,7 @@ fn run(place: &Place, name: &str, proxy: &Proxy) -> Duration {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn one_request_in_ten_goes_wrong(#[values(V1_38)] version: Version) {
+fn one_request_in_ten_fails(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "faults");
     for name in ["calm", "one", "two", "three"] {
         place.apply(&deployment(name, 4));
@@ -88,7 +88,7 @@ fn one_request_in_ten_goes_wrong(#[values(V1_38)] version: Version) {
     }
 }
 
-/// A token that ends with its Secret.
+/// A token that is revoked when its Secret is deleted.
 fn token_of_a_secret(place: &Place, secret: &str) -> String {
     let manifest = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token",
@@ -102,7 +102,7 @@ fn token_of_a_secret(place: &Place, secret: &str) -> String {
     String::from_utf8(STANDARD.decode(encoded).unwrap()).unwrap()
 }
 
-/// Gives the service account everything in this namespace.
+/// Creates a service account with all permissions in this namespace.
 fn operator(place: &Place) {
     place.kubectl(&["create", "serviceaccount", "operator"]);
     let account = format!("{}:operator", place.namespace);
@@ -119,8 +119,8 @@ fn kubeconfig(place: &Place, folder: &std::path::Path) -> String {
 }
 
 #[rstest]
-#[case::for_a_good_one(true)]
-#[case::for_one_that_is_refused_too(false)]
+#[case::rotated(true)]
+#[case::not_rotated(false)]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_token_is_revoked_in_the_middle(#[case] good: bool, #[values(V1_38)] version: Version) {
     let place = Place::open(version, "token");
@@ -137,7 +137,7 @@ fn a_token_is_revoked_in_the_middle(#[case] good: bool, #[values(V1_38)] version
     if good {
         write(&second);
     }
-    // Also ends what is open: the watch is authenticated anew when it is opened again.
+    // This also affects the watch, which authenticates again when it reconnects.
     place.kubectl(&["delete", "secret", "first"]);
     if good {
         running.end().expect(0);

@@ -1,4 +1,4 @@
-//! `kill -9` at 30 moments spread over a run; whoever comes after, from an empty home, comes to the same end.
+//! `kill -9` at 30 moments of a run. A new process with an empty home directory must reach the same outcome.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,14 +15,14 @@ use super::{Place, Pod, wait_for};
 use crate::dice::Dice;
 
 const MOMENTS: u64 = 30;
-/// Small, because all of them run at the same time: each kill costs the minute of the lease.
+/// Small, because all workloads run concurrently: each kill waits a minute for the lease.
 const PODS: usize = 3;
 const SET: &str = "app=requests.cpu=8m";
 
-/// Of an adoption: the lease, the wish, the plan, three to the workload, the end, the lease.
+/// The writes of an adoption: lease, request, plan, three to the workload, end, and lease release.
 const WRITES: usize = 8;
 
-/// From the start of the process to somewhat beyond the end of an undisturbed run, on a machine that does thirty at once.
+/// Slightly longer than an uninterrupted run, with thirty running concurrently.
 const SPAN: Duration = Duration::from_secs(15);
 
 fn small(name: &str) -> serde_json::Value {
@@ -31,7 +31,7 @@ fn small(name: &str) -> serde_json::Value {
     workload("Deployment", name, PODS, vec![app])
 }
 
-/// What became of the first process.
+/// Returns whether the process was killed before it finished.
 fn killed_at(place: &Place, name: &str, moment: Duration) -> bool {
     let running = place.spawn_rollout(name, SET, &["--steps=1,2,100%"]);
     let begun = Instant::now();
@@ -39,11 +39,11 @@ fn killed_at(place: &Place, name: &str, moment: Duration) -> bool {
     running.kill().code.is_none()
 }
 
-/// Whether there was anything left to do.
+/// Finishes the run. Returns whether any work was left.
 fn finish(place: &Place, name: &str) -> bool {
     let workload = format!("deployment/{name}");
     let resumed = place.spawn(&["resume", &workload, "--yes", "-o=json"]).end();
-    // Nothing was begun, or nothing is left to do.
+    // The run never started, or has already ended.
     if resumed.code == Some(7) {
         let ran = place.rollout(name, SET, &["--steps=1,2,100%"]);
         assert_eq!(ran.code, Some(0), "{name}: {}{}", ran.stdout, ran.stderr);
@@ -61,7 +61,7 @@ fn check(place: &Place, name: &str, worked: bool) {
     let ended = matches!(&run.stage, Stage::Ended { ending: Ending::ValidatedWithoutPersistence, .. });
     assert!(ended, "{name}: {:?}", run.stage);
     assert_eq!((run.started.run, run.intents.len()), (1, PODS), "{name}");
-    // Killed between its end and giving the lease back: nobody had to take it, it runs out by itself.
+    // If it was killed between ending and releasing, the lease is left to expire.
     assert!(!worked || place.holder(name).is_none(), "{name}");
 }
 
@@ -96,7 +96,7 @@ fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
     assert!(killed >= 15, "only {killed}");
 }
 
-/// Adopting one workload, killed at this moment. `false`: it had ended before.
+/// Runs `adopt` and kills it at this moment. Returns `false` if it ended first.
 fn adopt_killed(place: &Place, workload: &str, moment: Moment) -> bool {
     let gate = Gate::open(place, moment);
     let args = ["adopt", workload, "--yes", "-o=json", "--kubeconfig", gate.kubeconfig.to_str().unwrap()];
@@ -109,11 +109,11 @@ fn adopt_killed(place: &Place, workload: &str, moment: Moment) -> bool {
     is_closed
 }
 
-/// Whoever comes after brings it to the same end: the template has the values, nobody is held, and the pod has lived on.
+/// Finishes the adoption from a new process.
 fn finish_adoption(place: &Place, workload: &str) {
     let again = |verb| place.spawn(&[verb, workload, "--yes", "-o=json"]).end();
     let resumed = again("resume");
-    // Nothing was recorded yet, or nothing is left to do.
+    // Nothing was recorded yet, or the adoption has already ended.
     let ran = if resumed.code == Some(7) { again("adopt") } else { resumed };
     assert_eq!(ran.code, Some(0), "{workload}: {}{}", ran.stdout, ran.stderr);
 }
@@ -124,9 +124,9 @@ fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
     let place = Place::alone(version, "adopted");
     let place = Arc::new(place);
     let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
-    // One more than there are: the last one ends undisturbed.
+    // One more than the number of writes, so that the last case is not interrupted.
     let moments = (1..=WRITES + 1).flat_map(|n| [Moment::Before(n), Moment::After(n)]).enumerate();
-    // Each moment with one kind: all of them at once are more than two processors can carry.
+    // One kind per moment: every combination at once would overload two CPUs.
     let threads = moments.map(|(at, moment)| {
         let kind = kinds[at % kinds.len()];
         let (place, name) = (Arc::clone(&place), format!("web-{at}"));

@@ -1,4 +1,4 @@
-//! Two operators, and runs that take the place of others.
+//! Two processes on one workload, and superseding runs.
 
 use kapr::core::rollout::outcome::{Ending, Stop};
 use rstest::rstest;
@@ -12,7 +12,7 @@ const SECOND: &str = "app=requests.cpu=30m";
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn one_works_the_other_is_told_and_takes_over_when_it_is_gone(#[values(V1_38)] version: Version) {
+fn a_second_process_is_refused_until_the_lease_expires(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "two");
     place.start(&deployment("web", 3), 3);
     let mut first = place.spawn_rollout("web", FIRST, &["--steps=1,100%", "--pause=45s"]);
@@ -35,7 +35,7 @@ fn one_works_the_other_is_told_and_takes_over_when_it_is_gone(#[values(V1_38)] v
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_wish_to_supersede_is_heard(#[values(V1_38)] version: Version) {
+fn a_supersede_request_stops_the_holder(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "wish");
     place.start(&deployment("web", 4), 4);
     let mut first = place.spawn_rollout("web", FIRST, &["--steps=2,100%", "--pause=120s"]);
@@ -47,7 +47,7 @@ fn a_wish_to_supersede_is_heard(#[values(V1_38)] version: Version) {
     assert_eq!(stopped.result()["outcome"], "SupersedeWished");
     assert!(stopped.result()["by"].is_string());
 
-    // The pod that only the first run had taken kept its values until its turn.
+    // The pod that only the first run had selected kept its values until its step.
     assert_eq!(second.said("Restored").len(), 0);
     place.assert_all_at("web", "requests.cpu", "30m");
     let record = place.record("deployment-web");
@@ -68,7 +68,7 @@ fn an_abort_leaves_the_pods_as_they_are(#[values(V1_38)] version: Version) {
     running.signal("INT");
     running.end().expect(130);
     assert_eq!(place.last_run("web").stopped, Some(Stop::Interrupted { signal: 2 }));
-    assert_eq!(place.holder("web"), None, "the lease was given back");
+    assert_eq!(place.holder("web"), None, "the lease was released");
 
     let aborted = place.kapr(&["abort", "deploy/web", "--yes", "-o=json"]).expect(0);
     assert_eq!(aborted.result()["outcome"], "Aborted");
@@ -77,7 +77,7 @@ fn an_abort_leaves_the_pods_as_they_are(#[values(V1_38)] version: Version) {
     let again = place.kapr(&["resume", "deploy/web", "--yes"]).expect(7);
     assert!(again.stderr.contains("has ended"), "{}", again.stderr);
 
-    // Not denied, and what was left can still be undone.
+    // An aborted run is not denied, and can still be rolled back.
     place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
     place.assert_all_at("web", "requests.cpu", CPU);
 }

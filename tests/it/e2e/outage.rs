@@ -1,8 +1,7 @@
-//! A part of the cluster goes away for a while, in the middle of a step. These tests take the whole cluster with them:
-//! one at a time, and with nothing else at work.
+//! Outages of cluster components during a step. These tests disrupt the whole cluster, so they run alone.
 //!
-//! They take minutes, so all but one run on 1.37 only: a server that refuses connections and a node that is not ready
-//! look the same in both versions. The drained node runs on both, because evictions are answered by the API server.
+//! They take minutes, so most run on one Kubernetes version only. The first drain test runs on two, because the API
+//! server handles evictions.
 
 use std::time::{Duration, Instant};
 
@@ -33,7 +32,7 @@ fn is_about_the_server(event: &Value) -> bool {
     event["kind"] == "Waiting" && event["on"]["reason"] == "Cluster"
 }
 
-/// Ends validated, with nothing undone on the way, each pod patched once.
+/// Expects a validated run with no rollback and one patch per pod.
 fn ends_well(place: &Place, running: Running) {
     let ran = running.end().expect(0);
     assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
@@ -42,12 +41,12 @@ fn ends_well(place: &Place, running: Running) {
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
     assert_eq!(place.holder("web"), None);
     let told = ran.events().into_iter().filter(is_about_the_server).count();
-    assert!(told <= 20, "said {told} times that the API server does not answer:\n{}", ran.stdout);
+    assert!(told <= 20, "the outage was reported {told} times:\n{}", ran.stdout);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn without_an_api_server_or_its_storage_the_run_waits_and_goes_on(
+fn the_run_waits_out_an_api_server_or_etcd_outage(
     #[values("kube-apiserver", "etcd")] process: &str,
     #[values(V1_38)] version: Version,
 ) {
@@ -61,21 +60,21 @@ fn without_an_api_server_or_its_storage_the_run_waits_and_goes_on(
     let_pass(since, 20);
     place.cluster(&["start", process]);
     ends_well(&place, running);
-    // Its watches stay in their backoff for up to a minute after an outage: the next test would wait for it.
+    // Its watches back off for up to a minute after an outage, which would delay the next test.
     place.cluster(&["stop", "kube-controller-manager"]);
     place.cluster(&["start", "kube-controller-manager"]);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn without_a_kubelet_the_pods_wait_and_the_run_goes_on(#[values(V1_38)] version: Version) {
+fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
     let place = Place::alone(version, "kubelet");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=5s", "--resize-timeout=150s"]);
     running.wait_at_target(0);
     place.cluster(&["stop", "kubelet"]);
     let since = Instant::now();
-    // The patches of the second step are taken by the API server, and nobody carries them out.
+    // The API server accepts the second step's patches, but no kubelet applies them.
     let waiting = running.wait_event("the wait for the kubelet", |event| {
         event["kind"] == "Waiting" && event["on"]["reason"] == "Resizing" && event["on"]["state"] == "Pending"
     });
@@ -90,7 +89,7 @@ fn without_a_kubelet_the_pods_wait_and_the_run_goes_on(#[values(V1_38)] version:
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn without_a_prometheus_the_run_is_held_and_goes_on(#[values(V1_38)] version: Version) {
+fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] version: Version) {
     let place = Place::alone(version, "prometheus");
     let mut app = script("app", "while :; do i=0; while [ $i -lt 500 ]; do i=$((i+1)); done; usleep 40000; done");
     app["resources"]["limits"] = json!({"cpu": "300m", "memory": "24Mi"});
@@ -123,7 +122,7 @@ fn without_a_prometheus_the_run_is_held_and_goes_on(#[values(V1_38)] version: Ve
     assert_eq!(pods.iter().filter(|pod| pod.json["metadata"]["generation"] == 2).count(), 1);
 }
 
-/// Makes the node take pods again, whatever becomes of the test.
+/// Uncordons the node on drop, even if the test fails.
 struct Cordoned<'a>(&'a Place);
 
 impl Drop for Cordoned<'_> {
@@ -140,7 +139,7 @@ fn drain(place: &Place) -> Cordoned<'_> {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_drained_node_that_comes_back_in_time(#[values(V1_38, V1_34)] version: Version) {
+fn a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version) {
     let place = Place::alone(version, "drained");
     place.start(&deployment("web", 3), 3);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s"]);
@@ -148,7 +147,7 @@ fn a_drained_node_that_comes_back_in_time(#[values(V1_38, V1_34)] version: Versi
     let cordoned = drain(&place);
     running.wait_event("the wait for pods", |event| event["on"]["reason"] == "NoPods");
     drop(cordoned);
-    // The pods that came in place of the evicted ones are taken.
+    // The replacement pods are resized.
     let ran = running.end().expect(0);
     assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
     place.assert_all_at("web", "requests.cpu", "25m");
@@ -156,7 +155,7 @@ fn a_drained_node_that_comes_back_in_time(#[values(V1_38, V1_34)] version: Versi
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_drained_node_that_stays_away(#[values(V1_38)] version: Version) {
+fn a_drained_node_stays_cordoned(#[values(V1_38)] version: Version) {
     let place = Place::alone(version, "away");
     place.start(&deployment("web", 3), 3);
     let flags = ["--steps=1,100%", "--pause=60s", "--resize-timeout=8s"];

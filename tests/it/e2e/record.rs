@@ -1,4 +1,4 @@
-//! The record as it lies in the cluster, read without the product's own store.
+//! Reads the record directly from its ConfigMap, independently of `store`.
 
 use std::io::Read as _;
 
@@ -27,7 +27,7 @@ impl Place {
         self.record(&format!("deployment-{name}")).run.unwrap()
     }
 
-    /// Who holds a deployment, if anybody does.
+    /// The holder of a deployment's lease, if any.
     pub fn holder(&self, name: &str) -> Option<String> {
         let lease = self.get(&["lease", &format!("kapr-deployment-{name}")]);
         lease["spec"]["holderIdentity"].as_str().filter(|holder| !holder.is_empty()).map(str::to_owned)

@@ -11,7 +11,7 @@ use super::Version::{self, V1_34, V1_37, V1_38};
 use super::manifest::{CPU, container, restarting, script, workload};
 use super::{Place, Pod};
 
-/// What a watch has seen of the pods of a workload, change by change.
+/// A `kubectl get pods -w` that records every change of a workload's pods.
 struct Watch {
     child: std::process::Child,
     seen: tempfile::NamedTempFile,
@@ -56,7 +56,7 @@ impl Watch {
 fn one_restart_each_and_one_at_a_time(#[values(V1_38, V1_37, V1_34)] version: Version) {
     let place = Place::open(version, "restart");
     let mut app = restarting(container("app"), "cpu");
-    // Away for long enough to be seen.
+    // Stay unready long enough for the watch to see it.
     app["readinessProbe"] = json!({"exec": {"command": ["true"]}, "initialDelaySeconds": 2, "periodSeconds": 1});
     place.start(&workload("Deployment", "web", 4, vec![app]), 4);
     let watch = Watch::start(&place, "web");
@@ -65,7 +65,7 @@ fn one_restart_each_and_one_at_a_time(#[values(V1_38, V1_37, V1_34)] version: Ve
     assert_eq!(place.pods("web").iter().map(|pod| pod.restarts("app")).collect::<Vec<_>>(), [1, 1, 1, 1]);
     assert_eq!(watch.most_away(), 1);
 
-    // Bringing them back restarts them once more, one at a time again.
+    // The rollback restarts them again, also one at a time.
     let watch = Watch::start(&place, "web");
     place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
     place.assert_all_at("web", "requests.cpu", CPU);
@@ -99,7 +99,7 @@ fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_37, V1_34)] versio
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_crash_without_a_restart_policy_fails_the_step(#[values(V1_38, V1_37, V1_34)] version: Version) {
     let place = Place::open(version, "dies");
-    // Goes once as soon as somebody leaves a file; nothing of its resize explains that. The file outlives the container.
+    // Exits once when a file appears, unrelated to the resize. The file outlives the container, so it is removed first.
     let app = script("app", "until [ -e /dev/shm/go ]; do sleep 0.2; done; rm /dev/shm/go; exit 4");
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);
     let mut running = place.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]);

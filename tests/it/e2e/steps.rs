@@ -1,4 +1,4 @@
-//! The main job: a recommendation goes over the pods in steps, always the same pods.
+//! Basic rollouts: a recommendation is applied in steps, always to the same pods.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ fn eleven_pods_go_2_then_3_then_11(#[values(V1_38)] version: Version) {
     }
     let ran = running.end().expect(0);
 
-    // The pods of a step are those of the step before and the next ones in the stable order.
+    // Each step adds the next pods in StableHash order.
     let uid = place.get(&["deployment", "web"])["metadata"]["uid"].as_str().unwrap().to_owned();
     let uids = pods.iter().map(|pod| PodUid::new(&pod.uid)).collect::<Vec<_>>();
     let order = stable_order(&uid, &uids);
@@ -47,13 +47,13 @@ fn eleven_pods_go_2_then_3_then_11(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn another_machine_takes_the_same_pods_and_the_same_again_is_done(#[values(V1_38)] version: Version) {
+fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "machines");
     place.start(&deployment("web", 5), 5);
     let first = place.rollout("web", "app=requests.cpu=25m", &["--steps=25%"]).expect(0);
     assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
 
-    // Undone after it was validated.
+    // Roll back the validated run.
     let undone = place.kapr(&["rollback", "deployment/web", "--yes", "-o", "json"]).expect(0);
     assert_eq!(undone.result()["outcome"], "RolledBack");
     place.assert_all_at("web", "requests.cpu", CPU);
@@ -82,7 +82,7 @@ fn plan_and_dry_run_change_nothing(#[values(V1_38)] version: Version) {
     let set = "--set=app=requests.cpu=25m";
     place.kapr(&["plan", "deploy/web", set, "--exit-code"]).expect(10);
     place.kapr(&["rollout", "deploy/web", set, "--dry-run=server"]).expect(0);
-    // Without a terminal and without --yes there is nobody to ask.
+    // Without a terminal or --yes, confirmation is impossible.
     place.kapr(&["rollout", "deploy/web", set]).expect(2);
     place.assert_all_at("web", "requests.cpu", CPU);
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));

@@ -1,4 +1,4 @@
-//! A process that stands still for longer than its lease, and goes on when another has taken over.
+//! A process that is suspended for longer than its lease and continues after a takeover.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::{Place, Pod};
 
 const SET: &str = "app=requests.cpu=25m";
 
-/// Who has ever resized this pod.
+/// The field managers that have resized this pod.
 fn resized_by(pod: &Pod) -> BTreeSet<String> {
     let all = pod.json["metadata"]["managedFields"].as_array().unwrap().iter();
     let resizes = all.filter(|fields| fields["subresource"] == "resize");
@@ -19,7 +19,7 @@ fn resized_by(pod: &Pod) -> BTreeSet<String> {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_process_that_stood_still_changes_nothing_any_more(#[values(V1_38)] version: Version) {
+fn a_suspended_process_changes_nothing_after_a_takeover(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "still");
     place.start(&deployment("web", 6), 6);
     let mut first = place.spawn_rollout("web", SET, &["--steps=1,3,100%", "--pause=5s", "--field-manager=first"]);
@@ -27,7 +27,7 @@ fn a_process_that_stood_still_changes_nothing_any_more(#[values(V1_38)] version:
     first.signal("STOP");
 
     let mut second = place.spawn(&["resume", "deploy/web", "--yes", "-o=json", "--field-manager=second"]);
-    // It has the lease and has not done anything with it yet; the other one's pause is over as well.
+    // The second process holds the lease but has patched nothing yet, and the first one's pause has expired.
     second.wait_event("taken over", |event| event["kind"] == "Started");
     first.signal("CONT");
     let first = first.end().expect(6);

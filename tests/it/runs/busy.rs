@@ -1,5 +1,5 @@
-//! Runs on a busy cluster: pods are killed, edited, sent away and made anew, nodes are full, clocks are set. Each story says
-//! how the run has to end and what the pods have then.
+//! Runs on a busy cluster: pods are killed, edited, evicted and recreated, nodes are full, and clocks jump. Each test
+//! checks the outcome and the pods' final resources.
 
 mod full;
 mod restarting;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::stage::{Actor, NAMESPACE, Stage, WEB, Wish};
 
-/// A run that is still at work then waits for something that never comes.
+/// A run that takes longer than this is considered stuck.
 const FOR_EVER: Duration = Duration::from_mins(20);
 
 /// Short waits.
@@ -41,10 +41,10 @@ async fn pods(replicas: usize) -> Stage {
     Stage::with(SandboxConfig::default(), &manifest, replicas).await
 }
 
-/// What is left when a run is over: its exit code, why its revision is denied, and what each pod has of one value.
+/// The final state: the exit code, the denial causes, and one resource value of each pod.
 type End = (u8, Vec<String>, Vec<String>);
 
-/// Every pod has what was asked for.
+/// A successful end, with every pod at `amount`.
 fn fine(amount: &str, pods: usize) -> End {
     (0, Vec::new(), vec![amount.to_owned(); pods])
 }
@@ -54,7 +54,7 @@ async fn end(stage: &Stage, result: &RunResult, value: &str) -> End {
     (result.exit_code, denied.values().map(|denial| denial.cause.to_string()).collect(), have(stage, value))
 }
 
-/// Of each pod of the workload, `requests.cpu` or `limits.memory`; both where it asks for another value than it has.
+/// One value of each pod, such as `requests.cpu`. Shows both spec and status if they differ.
 fn have(stage: &Stage, value: &str) -> Vec<String> {
     let (section, resource) = value.split_once('.').unwrap();
     let of = |block: &Value| block["resources"][section][resource].as_str().unwrap_or("nothing").to_owned();
@@ -73,11 +73,11 @@ fn web_pods(view: &View) -> Vec<&Value> {
     view.list("pods", NAMESPACE).into_iter().filter(is_there).collect()
 }
 
-/// The name of a pod that asks for this CPU.
+/// The name of a pod with this CPU request.
 fn at(stage: &Stage, cpu: &str) -> String {
     let view = stage.sandbox.view();
     let asks = |pod: &&Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == cpu;
-    let pod = web_pods(&view).into_iter().find(asks).expect("a pod asks for it");
+    let pod = web_pods(&view).into_iter().find(asks).expect("no pod has this request");
     pod["metadata"]["name"].as_str().unwrap().to_owned()
 }
 
@@ -91,7 +91,7 @@ async fn scale(sandbox: &Sandbox, replicas: usize) {
     patch(sandbox, &path, json!({"spec": {"replicas": replicas}})).await;
 }
 
-/// Somebody else resizes a pod.
+/// Resizes a pod as another client.
 async fn resize(sandbox: &Sandbox, pod: &str, cpu: &str) {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{pod}/resize");
     let container = json!({"name": "app", "resources": {"requests": {"cpu": cpu}}});
@@ -105,7 +105,7 @@ async fn ends(actor: &Actor, wish: Wish<'_>) -> RunResult {
     result.unwrap()
 }
 
-/// Runs to the end, and changes the world once the run has told of `moment`.
+/// Runs to the end, applying `change` after the first event that matches `moment`.
 async fn with_change(
     actor: &Actor,
     wish: Wish<'_>,
@@ -125,7 +125,7 @@ async fn with_change(
         result = ends(actor, wish) => result,
         () = changing => unreachable!("it waits for the run"),
     };
-    assert!(changed.get(), "it ended before the world changed: {result:?}");
+    assert!(changed.get(), "the run ended before the change: {result:?}");
     result
 }
 
@@ -133,7 +133,7 @@ const fn is_step_at_target(event: &Event) -> bool {
     matches!(event, Event::StepAtTarget { .. })
 }
 
-/// Runs until the first step is at target, and stops there as after Ctrl-C.
+/// Runs until the first step is at target, then interrupts it like Ctrl-C.
 async fn interrupted(stage: &Stage, values: &str, policy: Policy) {
     let ann = stage.actor("ann");
     let commands = ann.commands.clone();
@@ -142,9 +142,9 @@ async fn interrupted(stage: &Stage, values: &str, policy: Policy) {
     assert_eq!(stopped.exit_code, 130, "{stopped:?}");
 }
 
-/// `kubectl debug` and others write fields of a pod that have nothing to do with its size.
+/// `kubectl debug` and other tools write pod fields that are unrelated to resources.
 #[tokio::test(start_paused = true)]
-async fn a_write_to_another_field_of_a_pod_is_no_resize() {
+async fn a_write_to_another_pod_field_is_not_a_resize() {
     let stage = pods(4).await;
     let policy = Policy { pause: Duration::from_secs(30), ..policy("3,100%") };
     let (ann, sandbox) = (stage.actor("ann"), &stage.sandbox);
@@ -158,7 +158,7 @@ async fn a_write_to_another_field_of_a_pod_is_no_resize() {
     assert_eq!(end(&stage, &result, "requests.cpu").await, fine("150m", 4));
 }
 
-/// A wall clock that somebody sets back.
+/// A wall clock that can be set back.
 struct Laptop {
     clock: TokioClock,
     behind: Arc<AtomicI64>,
@@ -183,11 +183,11 @@ async fn a_clock_that_is_set_back_fails_no_pod() {
     let begun = Instant::now();
     let result = with_change(&ann, wish, is_step_at_target, set).await;
     assert_eq!(end(&stage, &result, "requests.cpu").await, fine("150m", 4));
-    assert!(begun.elapsed() < Duration::from_mins(1), "a pause of 10 s takes no {:?}", begun.elapsed());
+    assert!(begun.elapsed() < Duration::from_mins(1), "a pause of 10 s took {:?}", begun.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_that_come_in_the_last_pause_belong_to_the_run() {
+async fn pods_created_in_the_last_pause_are_resized() {
     let stage = pods(4).await;
     let ann = stage.actor("ann");
     let is_last = |event: &Event| matches!(event, Event::StepAtTarget { step: 1, .. });
@@ -197,7 +197,7 @@ async fn pods_that_come_in_the_last_pause_belong_to_the_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_was_set_back_while_nobody_worked_is_named_by_the_next_process() {
+async fn a_pod_reverted_while_stopped_is_reported_on_resume() {
     let stage = pods(4).await;
     interrupted(&stage, "app=requests.cpu=150m", policy("1,100%")).await;
     let pod = at(&stage, "150m");
@@ -210,7 +210,7 @@ async fn a_pod_that_was_set_back_while_nobody_worked_is_named_by_the_next_proces
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_resize_that_no_node_can_hold_is_undone_on_1_33_too() {
+async fn an_infeasible_resize_is_rolled_back_on_1_33() {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
     let config = SandboxConfig { version: Version::V1_33, ..SandboxConfig::default() };
     let stage = Stage::with(config, &manifest, 4).await;
@@ -231,12 +231,12 @@ async fn a_step_that_adds_no_pod_has_no_pause() {
     let result = ends(&stage.actor("ann"), Wish::Rollout("app=requests.cpu=150m", policy)).await;
     assert_eq!(end(&stage, &result, "requests.cpu").await, fine("150m", 1));
     let took = begun.elapsed();
-    assert!((pause..pause * 2).contains(&took), "one pod is paused for once, not for {took:?}");
+    assert!((pause..pause * 2).contains(&took), "expected one pause, took {took:?}");
 }
 
-/// Most of the pods that a step has taken go with the others.
+/// The scale-down deletes most of the pods that the step selected.
 #[tokio::test(start_paused = true)]
-async fn a_workload_that_is_scaled_down_loses_no_pods() {
+async fn a_scale_down_does_not_count_as_lost_pods() {
     let stage = pods(12).await;
     let wish = Wish::Rollout("app=requests.cpu=150m", Policy { pause: Duration::from_secs(8), ..policy("25%,100%") });
     let result = with_change(&stage.actor("ann"), wish, is_step_at_target, scale(&stage.sandbox, 2)).await;

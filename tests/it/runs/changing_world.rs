@@ -1,4 +1,4 @@
-//! The world changes during a run: each change has a defined outcome (docs/rollout.md).
+//! Cluster changes during a run. Each has a defined outcome (docs/rollout.md).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::stage::{NAMESPACE, Stage, Wish, policy};
 
 const MERGE: &str = "application/merge-patch+json";
 
-/// Sends one request to the cluster after a while.
+/// Sends one request after a delay.
 fn later(stage: &Stage, seconds: u64, method: &'static str, path: String, body: Value) {
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
@@ -60,7 +60,7 @@ fn resized(view: &kapr::sandbox::View) -> Option<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn scaled_up_pods_are_taken_by_the_steps_that_follow() {
+async fn scaled_up_pods_are_selected_by_later_steps() {
     let stage = Stage::eleven().await;
     later(&stage, 4, "PATCH", deployment(), json!({"spec": {"replicas": 20}}));
     let result = rollout(&stage).await;
@@ -80,7 +80,7 @@ async fn scaled_down_pods_are_not_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_without_pods_says_what_it_waits_for() {
+async fn a_pause_without_pods_reports_its_wait() {
     let one = super::stage::WEB.replace("replicas: 11", "replicas: 1");
     let stage = Stage::with(SandboxConfig::default(), &one, 1).await;
     let actor = stage.actor("ann");
@@ -90,7 +90,7 @@ async fn a_pause_without_pods_says_what_it_waits_for() {
     let result = actor.act(Wish::Rollout("app=requests.cpu=150m", long)).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m") && stage.cpus().len() == 3, "{:?}", stage.cpus());
-    // Said once, when the pods are gone; not any more when there are others.
+    // Reported once, while the workload has no pods.
     let events = actor.events.lock().unwrap();
     let waits = events.iter().enumerate().filter_map(|(index, (_, event))| match event {
         Event::Waiting { on: Some(on) } if on.reason == WaitReason::NoPods => Some(index),
@@ -102,7 +102,7 @@ async fn a_pause_without_pods_says_what_it_waits_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_rollout_gives_new_pods_and_the_run_takes_them() {
+async fn pods_from_a_rollout_restart_are_resized() {
     let stage = Stage::eleven().await;
     let restart = json!({"spec": {"template": {"metadata": {"annotations": {"restartedAt": "now"}}}}});
     later(&stage, 4, "PATCH", deployment(), restart);
@@ -113,7 +113,7 @@ async fn a_restarted_rollout_gives_new_pods_and_the_run_takes_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_somebody_else_edits_is_left_alone() {
+async fn a_pod_that_another_client_resizes_is_left_alone() {
     let stage = Stage::eleven().await;
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
@@ -160,7 +160,7 @@ async fn a_namespace_that_is_deleted_ends_the_run_without_a_denial() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_pods_of_a_drained_node_are_replaced_and_the_run_takes_the_new_ones() {
+async fn replacements_of_drained_pods_are_resized() {
     let stage = Stage::eleven().await;
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
@@ -179,7 +179,7 @@ async fn the_pods_of_a_drained_node_are_replaced_and_the_run_takes_the_new_ones(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_somebody_removes_is_written_again_and_the_run_goes_on() {
+async fn a_deleted_record_is_recreated_and_the_run_continues() {
     for seconds in 1..12 {
         let stage = Stage::eleven().await;
         let path = "/api/v1/namespaces/shop/configmaps/kapr-deployment-web".to_owned();
@@ -191,7 +191,7 @@ async fn a_record_that_somebody_removes_is_written_again_and_the_run_goes_on() {
         assert!(stage.all_have("150m"), "after {seconds} s: {:?}", stage.cpus());
         let run = stage.record().await.run.unwrap();
         assert!(run.is_ended() && run.intents.len() == 11, "after {seconds} s: {run:?}");
-        // The baselines are what the pods were born with.
+        // The rewritten record still has the original baselines.
         stage.actor("bob").act(Wish::RollBack).await.unwrap();
         assert!(stage.all_have("100m"), "after {seconds} s: {:?}", stage.cpus());
     }
@@ -212,7 +212,7 @@ async fn a_full_quota_rolls_back_without_a_denial() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_abort_of_a_run_that_has_ended_meanwhile_says_so() {
+async fn aborting_an_ended_run_reports_no_run() {
     let stage = Stage::eleven().await;
     rollout(&stage).await;
     let failed = stage.actor("bob").act(Wish::Abort).await.unwrap_err();
@@ -221,7 +221,7 @@ async fn an_abort_of_a_run_that_has_ended_meanwhile_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_workload_made_again_under_its_name_is_another_one() {
+async fn a_recreated_workload_ends_the_run() {
     let stage = Stage::eleven().await;
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
@@ -239,16 +239,16 @@ async fn a_workload_made_again_under_its_name_is_another_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn time_in_which_the_process_stood_still_fails_no_pod() {
+async fn a_suspended_process_fails_no_pod() {
     for tenths in 30..70 {
         let stage = Stage::eleven().await;
-        // What happened meanwhile is heard only after the first look.
+        // Delay responses, so that the first reconcile after the suspension sees a stale cache.
         stage.sandbox.intercept(Some(Arc::new(|_, _| Fault::Delay(Duration::from_millis(150)))));
         let actor = stage.actor("ann");
         let mut work = Box::pin(actor.act(Wish::Rollout("app=requests.cpu=150m", policy())));
         let moment = Duration::from_millis(100 * tenths);
-        assert!(tokio::time::timeout(moment, &mut work).await.is_err(), "still at work after {moment:?}");
-        // Longer than --resize-timeout. Nobody else comes for the workload.
+        assert!(tokio::time::timeout(moment, &mut work).await.is_err(), "must still be running after {moment:?}");
+        // Longer than --resize-timeout. No other process takes over.
         tokio::time::sleep(Duration::from_mins(3)).await;
         let result = work.await.unwrap();
         assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence), "stopped at {moment:?}");

@@ -1,4 +1,4 @@
-//! The process dies before or after each of its writes: whoever resumes comes to the same end.
+//! Crashes before and after every write. A resumed run must always reach the same outcome.
 
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -23,11 +23,11 @@ use super::stage::{Actor, Stage, Wish, policy};
 pub enum Moment {
     /// The write never reaches the server.
     Before(u64),
-    /// The server took the write; its answer is never read.
+    /// The server applied the write, and the response is never read.
     After(u64),
 }
 
-/// Kills at a write: the request hangs for ever, and the actor's future is dropped.
+/// Simulates a crash at a write: the request hangs, and the caller drops the process's future.
 fn arm(stage: &Stage, moment: Moment) -> Arc<Notify> {
     let (order, dead) = (Mutex::new(Vec::<u64>::new()), Arc::new(Notify::new()));
     let told = dead.clone();
@@ -54,7 +54,7 @@ fn arm(stage: &Stage, moment: Moment) -> Arc<Notify> {
     dead
 }
 
-/// Runs the first operator until it dies or ends; `true` if it ended by itself.
+/// Runs the first process until it crashes or ends. Returns `true` if it ended.
 pub async fn first(stage: &Stage, actor: &Actor, wish: Wish<'_>, moment: Moment) -> bool {
     let dead = arm(stage, moment);
     let ended = tokio::select! {
@@ -65,16 +65,16 @@ pub async fn first(stage: &Stage, actor: &Actor, wish: Wish<'_>, moment: Moment)
     ended
 }
 
-/// What the end has to be, whatever happened on the way.
+/// The expected final state.
 pub struct End {
     pub conclusion: fn(&Conclusion) -> bool,
     pub cpu: &'static str,
-    /// What the pods had before.
+    /// The baseline CPU request.
     pub before: &'static str,
 }
 
-/// Kills at every write of the scenario, one after the other, and resumes from a process that knows nothing. Returns the
-/// number of points.
+/// Crashes the scenario at each write in turn, and finishes it from a fresh process. Returns the number of crash
+/// points.
 pub async fn every_point(
     prepare: impl AsyncFn() -> Stage,
     wish: impl Fn() -> Wish<'static>,
@@ -103,28 +103,28 @@ pub async fn every_point(
             assert!(stage.lease_is_free(), "{moment:?}: the lease is still held");
             assert!(stage.record().await.active().is_none(), "{moment:?}: the run is still active");
             check_intents(&stage, moment, end.before).await;
-            assert_eq!(kept(&stage).await, before, "{moment:?}: what was kept before is kept again");
+            assert_eq!(kept(&stage).await, before, "{moment:?}: the earlier persistence must be restored");
         }
     }
     points
 }
 
-/// What the record says of kept values, and how many admission policies there are.
+/// The recorded persistence state and the number of admission policy bindings.
 async fn kept(stage: &Stage) -> (Option<(u32, bool)>, usize) {
     let known = stage.record().await.folded.persistence;
     let policies = stage.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
     (known.map(|known| (known.run, known.persisted.is_some())), policies)
 }
 
-/// What somebody else does who finds the workload like this: resumes, or begins where nothing was begun.
-/// `before`: the run that had ended before anything died.
+/// Finishes from a second process: resumes the run, or starts it if nothing was recorded. `before` is the run that had
+/// ended before the scenario.
 async fn finish(stage: &Stage, before: Option<u32>, again: &dyn Fn() -> Wish<'static>) -> Result<Conclusion, String> {
-    // A run that has ended is not begun again: whoever comes finds nothing to do, and frees the lease.
+    // An ended run is not restarted. `resume` finds nothing to do and releases the lease.
     let ended_already = stage.record().await.run.is_some_and(|run| run.is_ended() && Some(run.started.run) != before);
     let wish = if ended_already { Wish::Resume } else { again() };
     match stage.actor("bob").act(wish).await {
         Ok(result) => Ok(result.conclusion),
-        // The last write of the first process was its end: the record says the same.
+        // The first process's last write ended the run, so take the outcome from the record.
         Err(kapr::engine::Failed::Declined(_) | kapr::engine::Failed::NoRun) => Ok(ended(stage).await),
         Err(other) => Err(format!("{other:?}")),
     }
@@ -139,10 +139,9 @@ async fn ended(stage: &Stage) -> Conclusion {
     }
 }
 
-/// No pod was patched before its intent lay in the record, and each baseline is what the pod was born with.
+/// Checks that no pod was patched before it was recorded, and that each baseline is the pod's original values.
 ///
-/// The log is in the order in which the server took the writes: the record is folded as it grew, and each patch is held
-/// against the record as it was at that moment.
+/// The request log is in server order, so each patch is checked against the record as of that moment.
 async fn check_intents(stage: &Stage, moment: Moment, cpu: &str) {
     let record = stage.record().await;
     let run = record.run.expect("there is a run");
@@ -166,7 +165,7 @@ async fn check_intents(stage: &Stage, moment: Moment, cpu: &str) {
     }
 }
 
-/// The names of pods that a write of the record takes.
+/// The names of the pods that a record write selects.
 fn names_in(body: &[u8]) -> Vec<String> {
     let Ok(body) = serde_json::from_slice::<Value>(body) else { return Vec::new() };
     let mut names = Vec::new();
@@ -204,7 +203,7 @@ async fn a_run_that_passes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failure_in_the_second_step_and_its_rollback() {
-    // The third pod of the order crashes after its resize; which one it is depends on names only.
+    // The third pod in StableHash order crashes after its resize.
     let prepare = async || {
         let stage = Stage::eleven().await;
         let third = third_pod(&stage);
@@ -219,7 +218,7 @@ async fn a_failure_in_the_second_step_and_its_rollback() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_after_a_run_whose_values_are_kept() {
+async fn a_failure_after_a_persisted_run() {
     let prepare = async || {
         let stage = Stage::eleven().await;
         let steps = "100%".parse().unwrap();
@@ -231,7 +230,7 @@ async fn a_failure_after_a_run_whose_values_are_kept() {
     // More than any node has.
     let wish = || Wish::Rollout("app=requests.cpu=900", policy());
     let points = every_point(prepare, wish, wish, end).await;
-    println!("{points} crash points of a run that takes a policy away and puts it back");
+    println!("{points} crash points of a run that removes and restores a policy");
     assert!(points > 25, "only {points} points");
 }
 
@@ -278,7 +277,7 @@ fn aborted(conclusion: &Conclusion) -> bool {
     matches!(conclusion, Conclusion::Ended(Ending::Aborted { .. }))
 }
 
-/// The pod that the second step of 10 %, 25 % takes.
+/// The pod that the second step of 10%, 25% selects.
 fn third_pod(stage: &Stage) -> String {
     use kapr::core::pod::PodUid;
     let view = stage.sandbox.view();

@@ -1,4 +1,4 @@
-//! One request in ten goes wrong, in every way a network and an API server know: the end is the same as without.
+//! Network and API server faults on one request in ten. The outcome must be the same as without them.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::stage::{Stage, Wish, policy};
 use crate::dice::Dice;
 
-/// Faults at 10 % of the requests of the product; nothing else is touched.
+/// Injects faults into 10% of kapr's requests, and counts them.
 fn trouble(stage: &Stage, seed: u64) -> Arc<Mutex<u32>> {
     let (dice, count) = (Mutex::new(Dice(seed)), Arc::new(Mutex::new(0)));
     let counted = count.clone();
@@ -36,7 +36,7 @@ fn trouble(stage: &Stage, seed: u64) -> Arc<Mutex<u32>> {
     count
 }
 
-/// The server never hears of the request, or says no to it.
+/// A fault before the server applies the request.
 fn before(dice: &mut Dice, watch: bool) -> Fault {
     let many = Failure::new(429, "TooManyRequests", "too many requests, please try again later");
     match dice.roll(5 + u64::from(watch)) {
@@ -49,7 +49,7 @@ fn before(dice: &mut Dice, watch: bool) -> Fault {
     }
 }
 
-/// The server has done what was asked.
+/// A fault after the server has applied the request.
 fn after(dice: &mut Dice, watch: bool) -> Fault {
     if watch {
         let ends = [WatchEnd::Closed, WatchEnd::HalfLine, WatchEnd::Expired];
@@ -68,7 +68,7 @@ async fn run(seed: Option<u64>) -> (Duration, u32) {
     let stage = Stage::eleven().await;
     let faults = seed.map(|seed| trouble(&stage, seed));
     let begun = Instant::now();
-    // An operator who was turned away at the very beginning comes again, as a person would.
+    // Retry a run that failed to start, as a user would.
     let mut tries = 0;
     let result = loop {
         let actor = stage.actor("ann");
@@ -109,7 +109,7 @@ async fn the_same_end_in_at_most_three_times_the_time() {
     assert!(slowest <= calm * 3, "{slowest:?} against {calm:?}");
 }
 
-/// What happens to watches; everything else is left in peace.
+/// Injects faults into watches only, and counts the watches opened.
 fn only_watches(stage: &Stage, fault: impl Fn(Phase) -> Fault + Send + Sync + 'static) -> Arc<Mutex<u32>> {
     let opened = Arc::new(Mutex::new(0));
     let count = opened.clone();
@@ -123,14 +123,14 @@ fn only_watches(stage: &Stage, fault: impl Fn(Phase) -> Fault + Send + Sync + 's
     opened
 }
 
-/// Every watch goes wrong, all the time: lists carry the run, and the server is not hammered.
+/// Every watch fails. The run must proceed on relists without overloading the server.
 #[rstest]
 #[case::closed_at_once(Some(WatchEnd::Closed))]
 #[case::cut_at_once(Some(WatchEnd::HalfLine))]
 #[case::expired_at_once(Some(WatchEnd::Expired))]
 #[case::refused_as_expired(None)]
 #[tokio::test(start_paused = true)]
-async fn a_run_without_one_good_watch(#[case] how: Option<WatchEnd>) {
+async fn a_run_completes_although_every_watch_fails(#[case] how: Option<WatchEnd>) {
     let stage = Stage::eleven().await;
     let opened = only_watches(&stage, move |phase| match (phase, how) {
         (Phase::Before, None) => Fault::Answer(Failure::new(410, "Expired", "too old resource version: 1 (2)")),
@@ -146,7 +146,7 @@ async fn a_run_without_one_good_watch(#[case] how: Option<WatchEnd>) {
     assert!(u64::from(opened) <= took.as_secs() * 10, "{opened} watches in {took:?}");
 }
 
-/// From the moment that `begins` says, no request is answered for 20 s; open watches stay open and are silent.
+/// Once `begins` matches, every request hangs for 20 s. Open watches stay open and idle.
 fn silence(
     stage: &Stage,
     begins: impl Fn(Phase, &Seen) -> bool + Send + Sync + 'static,
@@ -176,10 +176,10 @@ fn reads_the_lease(seen: &Seen) -> bool {
 }
 
 #[rstest]
-#[case::while_it_looks(reads_the_lease)]
-#[case::while_it_writes(writes_the_record)]
+#[case::while_reading(reads_the_lease)]
+#[case::while_writing(writes_the_record)]
 #[tokio::test(start_paused = true)]
-async fn a_server_that_falls_silent_is_told_of_within_5_s(#[case] request: fn(&Seen) -> bool) {
+async fn an_outage_is_reported_within_5_s(#[case] request: fn(&Seen) -> bool) {
     let stage = Stage::eleven().await;
     let actor = stage.actor("ann");
     let count = Mutex::new(0);
@@ -194,14 +194,14 @@ async fn a_server_that_falls_silent_is_told_of_within_5_s(#[case] request: fn(&S
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 
-    let silent = since.lock().unwrap().expect("it fell silent").duration_since(begun);
+    let silent = since.lock().unwrap().expect("the outage started").duration_since(begun);
     let events = actor.events.lock().unwrap();
     let told = events.iter().filter(|(_, event)| is_about_the_server(event)).collect::<Vec<_>>();
-    let first = told.first().expect("told of it").0.duration_since(start).unsigned_abs();
-    assert!(first.saturating_sub(silent) <= Duration::from_secs(5), "fell silent at {silent:?}, told at {first:?}");
-    assert!(told.len() <= 3, "told again and again: {told:#?}");
+    let first = told.first().expect("the outage was reported").0.duration_since(start).unsigned_abs();
+    assert!(first.saturating_sub(silent) <= Duration::from_secs(5), "started at {silent:?}, reported at {first:?}");
+    assert!(told.len() <= 3, "reported repeatedly: {told:#?}");
     let after = events.iter().skip_while(|(_, event)| !is_about_the_server(event)).skip(told.len());
-    assert!(after.map(|(_, event)| event).any(|event| matches!(event, Event::Waiting { .. })), "and of its end");
+    assert!(after.map(|(_, event)| event).any(|event| matches!(event, Event::Waiting { .. })), "its end is reported");
 }
 
 fn is_about_the_server(event: &Event) -> bool {

@@ -1,4 +1,4 @@
-//! The main job: steps, pauses, rollback, deny-list.
+//! Basic rollouts: steps, pauses, rollback and the deny-list.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn eleven_pods_go_2_3_11_and_are_validated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_patch_a_pod_and_few_writes() {
+async fn one_patch_per_pod_and_few_record_writes() {
     let stage = Stage::eleven().await;
     stage.sandbox.clear_requests();
     let _ = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
@@ -36,7 +36,7 @@ async fn one_patch_a_pod_and_few_writes() {
     let resizes = requests.iter().filter(|r| r.method == "PATCH" && r.path.ends_with("/resize")).count();
     assert_eq!(resizes, 11);
     let records = requests.iter().filter(|r| r.is_write() && r.path.contains("/configmaps")).count();
-    // Run started; for each of three steps taken, at target, passed; passed and ended go in one write.
+    // One write to start, and three per step. The last pass and the end share a write.
     assert!(records <= 1 + 3 * 3, "{records} writes of the record");
 }
 
@@ -63,12 +63,12 @@ fn small_node() -> SandboxConfig {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deferred_goes_on_when_there_is_room() {
+async fn a_deferred_resize_continues_when_capacity_is_freed() {
     let stage = Stage::with(small_node(), WEB, 11).await;
     let actor = stage.actor("ann");
     let sandbox = stage.sandbox.clone();
     let room = tokio::spawn(async move {
-        // Nine pods at 200m do not fit beside the two of the first step: one of them is told to wait.
+        // The node cannot fit every resized pod until the other workload is deleted.
         let deferred = sandbox.wait_until(Duration::from_mins(10), |view| {
             view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["conditions"].to_string().contains("Deferred"))
         });
@@ -117,7 +117,7 @@ async fn deferred_for_too_long_is_rolled_back_and_denied() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_memory_limit_below_what_is_used_fails_and_is_put_back() {
+async fn a_memory_limit_below_usage_fails_and_is_rolled_back() {
     let stage = Stage::eleven().await;
     stage.sandbox.behave(NAMESPACE, "web", |behaviour| behaviour.memory_usage = 100 << 20);
     let actor = stage.actor("ann");
@@ -160,7 +160,7 @@ async fn a_container_that_restarts_by_policy_restarts_once_and_one_at_a_time() {
     });
     let result = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
-    assert!(!watch.is_finished(), "two pods were away at the same time");
+    assert!(!watch.is_finished(), "two pods were unavailable at the same time");
     watch.abort();
     for pod in stage.sandbox.view().list("pods", NAMESPACE) {
         assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 1);
@@ -181,7 +181,7 @@ async fn a_pod_that_is_not_ready_in_time_fails_the_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stubborn_kubelet_runs_into_the_resize_timeout_and_the_rollback_says_so() {
+async fn an_unresponsive_kubelet_times_out_and_the_rollback_is_incomplete() {
     let stage = Stage::eleven().await;
     stage.sandbox.behave(NAMESPACE, "web", |behaviour| behaviour.deaf = true);
     let result = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
@@ -244,9 +244,9 @@ async fn abort_leaves_the_pods_as_they_are() {
     assert!(stage.record().await.active().is_none());
 }
 
-/// An abort is no failure of the pods that it found waiting, and can be undone.
+/// An abort does not fail Deferred pods, and can be rolled back.
 #[tokio::test(start_paused = true)]
-async fn pods_that_an_abort_found_waiting_are_left_out() {
+async fn an_abort_skips_deferred_pods() {
     let stage = Stage::with(small_node(), WEB, 11).await;
     let first = stage.actor("ann");
     let commands = first.commands.clone();
@@ -265,11 +265,11 @@ async fn pods_that_an_abort_found_waiting_are_left_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_rollback_comes_back_to_is_named_where_it_is_not_the_template() {
+async fn a_rollback_lists_restored_values_that_differ_from_the_template() {
     let stage = Stage::eleven().await;
     let rollout = || Wish::Rollout("app=requests.cpu=150m", policy());
     let _ = stage.actor("ann").act(rollout()).await.unwrap();
-    // The pods have these values already: the second run has nothing else to go back to.
+    // The pods already have these values, so they are also the second run's baseline.
     assert_eq!(stage.actor("ann").act(rollout()).await.unwrap().run, 2);
     let last = stage.actor("ann");
     let undone = last.act(Wish::RollBack).await.unwrap();
@@ -294,7 +294,7 @@ async fn a_rollback_counts_the_pods_that_are_not_back_at_the_template() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_that_is_taken_up_in_a_pause_knows_its_pods() {
+async fn a_run_resumed_in_a_pause_keeps_its_ready_pods() {
     let stage = Stage::eleven().await;
     let first = stage.actor("ann");
     let commands = first.commands.clone();
@@ -309,5 +309,5 @@ async fn a_run_that_is_taken_up_in_a_pause_knows_its_pods() {
     let told = second.told();
     assert_eq!(told[0]["begun"], serde_json::json!([{"pods": 2, "passed": false}]));
     let states = told.iter().filter(|event| event["kind"] == "Pod").map(|event| event["state"].clone());
-    assert_eq!(states.take(2).collect::<Vec<_>>(), ["Ready", "Ready"], "nothing was seen to change meanwhile");
+    assert_eq!(states.take(2).collect::<Vec<_>>(), ["Ready", "Ready"], "unchanged pods stay Ready");
 }

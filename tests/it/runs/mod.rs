@@ -1,4 +1,4 @@
-//! Stories of runs on the embedded cluster, in process and with tokio's clock paused: hours pass in milliseconds.
+//! In-process runs against the sandbox with tokio's clock paused, so that hours pass in milliseconds.
 
 mod adopt;
 mod analysis;

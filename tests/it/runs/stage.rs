@@ -1,4 +1,4 @@
-//! The stage of a story: a sandbox with a workload, and operators that act on it through the product's own ports.
+//! The test harness: a sandbox with a workload, and simulated kapr processes that use the real clients.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub struct Stage {
     minor: u32,
 }
 
-/// One process of the product, as far as it can be told apart from others.
+/// One simulated kapr process.
 pub struct Actor {
     pub cluster: KubeCluster,
     pub store: KubeStore,
@@ -55,8 +55,8 @@ pub struct Actor {
     pub events: Arc<Mutex<Vec<(Timestamp, Event)>>>,
 }
 
-/// What an actor wants.
-#[expect(clippy::large_enum_variant, reason = "one for each actor")]
+/// The command that a process executes.
+#[expect(clippy::large_enum_variant, reason = "only one per process")]
 pub enum Wish<'a> {
     /// `rollout --set …`
     Rollout(&'a str, Policy),
@@ -123,13 +123,13 @@ impl Stage {
         self.actor_with_clock(name, self.clock)
     }
 
-    /// An operator whose wall clock is another one.
+    /// A process with its own wall clock.
     pub fn actor_with_clock(&self, name: &str, clock: impl Clock + 'static) -> Actor {
         let actor = Actor::over(&Connection::from_client(self.sandbox.client(), NAMESPACE), name, clock);
         Actor { prometheus: Some(Inside::prometheus(&self.sandbox)), server_minor: self.minor, ..actor }
     }
 
-    /// `requests.cpu` asked for and really had, for each pod: sorted by name.
+    /// The spec and status `requests.cpu` of each pod, sorted.
     pub fn cpus(&self) -> Vec<(String, String)> {
         let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
         let view = self.sandbox.view();
@@ -148,7 +148,7 @@ impl Stage {
         pods
     }
 
-    /// Every pod asks for this CPU, and has it.
+    /// Whether every pod has this CPU request in both spec and status.
     pub fn all_have(&self, cpu: &str) -> bool {
         self.cpus().iter().all(|(asked, has)| asked == cpu && has == cpu)
     }
@@ -161,7 +161,7 @@ impl Stage {
             .all(|lease| lease["spec"]["holderIdentity"].as_str().unwrap_or("").is_empty())
     }
 
-    /// As a process leaves it that is gone without a word.
+    /// Leaves the lease held, as a crashed process would.
     pub async fn hold_lease(&self, holder: &str) {
         let actor = self.actor("reader");
         let subject = self.subject(&actor).await;
@@ -179,7 +179,7 @@ impl Stage {
         self.clock.now()
     }
 
-    /// The record as a fresh operator reads it.
+    /// The record as a new process reads it.
     pub async fn record(&self) -> Record {
         let actor = self.actor("reader");
         let subject = self.subject(&actor).await;
@@ -235,7 +235,7 @@ impl Actor {
         &self.cluster
     }
 
-    /// Does what the command of that name does, after its questions.
+    /// Executes the command as the CLI does after confirmation.
     pub async fn act(&self, wish: Wish<'_>) -> Result<RunResult, Failed<String>> {
         let workload = self.cluster.workload(&web()).await.map_err(|error| Failed::Engine(error.into()))?;
         let workload = workload.expect("the workload is there");
@@ -249,7 +249,7 @@ impl Actor {
             }
             wish => (wish, None),
         };
-        // Its question has looked at the record.
+        // Preflight would have read the record.
         let known = match &wish {
             Wish::Rollout(..) => self.store.read(&Subject { workload: web(), uid: uid.clone() }).await.ok(),
             _ => None,
@@ -293,7 +293,7 @@ impl Actor {
         Box::pin(operator.operate(intention, &mut report)).await
     }
 
-    /// The events so far, each as its JSON.
+    /// The events so far, as JSON.
     pub fn told(&self) -> Vec<Value> {
         self.events.lock().unwrap().iter().map(|(_, event)| serde_json::to_value(event).unwrap()).collect()
     }
@@ -306,7 +306,7 @@ fn start(
     uid: &str,
     eligible: usize,
 ) -> Result<Vec<Entry>, String> {
-    // What the command measures before a run.
+    // Preflight would have measured these.
     let server = Server { interval: Duration::from_secs(15), skew: Duration::ZERO };
     let start = RunStarted {
         run: 0,

@@ -1,4 +1,4 @@
-//! A new revision while a run is in flight, and two operators at once.
+//! Superseding a run with a new revision, and takeovers between processes.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::stage::{Stage, Wish, policy};
 
 #[tokio::test(start_paused = true)]
-async fn a_new_revision_begins_again_and_keeps_the_first_baselines() {
+async fn a_new_revision_restarts_the_steps_and_keeps_the_first_baselines() {
     let stage = Stage::eleven().await;
     let first = stage.actor("ann");
     let commands = first.commands.clone();
@@ -47,12 +47,15 @@ async fn pods_of_a_superseded_run_keep_their_values_until_their_turn() {
     let second = stage.actor("ann");
     let result = second.act(Wish::Rollout("app=requests.cpu=170m", policy())).await.unwrap();
     let told = second.told();
-    assert!(!told.iter().any(|event| event["kind"] == "Pod" && event["state"] == "Restored"), "nobody goes back first");
+    assert!(
+        !told.iter().any(|event| event["kind"] == "Pod" && event["state"] == "Restored"),
+        "no pod is restored first"
+    );
     assert!(result.exit_code == 0 && stage.all_have("170m"), "{result:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_second_operator_is_told_who_works() {
+async fn a_second_process_is_refused_with_the_lease_holder() {
     let stage = Stage::eleven().await;
     let (ann, bob) = (stage.actor("ann"), stage.actor("bob"));
     let both = tokio::join!(ann.act(Wish::Rollout("app=requests.cpu=150m", policy())), async {
@@ -67,7 +70,7 @@ async fn the_second_operator_is_told_who_works() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_holder_is_taken_over_from_after_its_lease() {
+async fn a_stale_lease_is_taken_over() {
     let stage = Stage::eleven().await;
     let ann = stage.actor("ann");
     // The process is gone in the middle of the first step, as after kill -9.
@@ -84,7 +87,7 @@ async fn a_silent_holder_is_taken_over_from_after_its_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_stood_still_is_told_what_became_of_the_run() {
+async fn a_suspended_process_reports_what_happened_to_its_run() {
     let stage = Stage::eleven().await;
     let ann = stage.actor("ann");
     // Not polled any more, as after SIGSTOP.
@@ -96,11 +99,11 @@ async fn who_stood_still_is_told_what_became_of_the_run() {
         panic!("{:?}", result.conclusion)
     };
     assert!(became.starts_with("bob@test rolled this run back at 2026-12-01 08:"), "{became}");
-    assert_eq!((result.exit_code, result.pods), (6, Vec::new()), "what ann knows of the pods is old");
+    assert_eq!((result.exit_code, result.pods), (6, Vec::new()), "stale pod states must not be reported");
 }
 
 #[tokio::test(start_paused = true)]
-async fn supersede_asks_the_working_operator_and_takes_over() {
+async fn supersede_stops_the_holder_and_takes_over() {
     let stage = Stage::eleven().await;
     let (ann, bob) = (stage.actor("ann"), stage.actor("bob"));
     let both = tokio::join!(ann.act(Wish::Rollout("app=requests.cpu=150m", policy())), async {
@@ -115,7 +118,7 @@ async fn supersede_asks_the_working_operator_and_takes_over() {
     assert!(stage.lease_is_free());
 }
 
-/// Ann's run is alive; bob comes and wants something else done with it.
+/// Bob takes over Ann's active run with this command.
 async fn taken_over(wish: Wish<'static>) -> (Stage, RunResult) {
     let stage = Stage::eleven().await;
     let (ann, bob) = (stage.actor("ann"), stage.actor("bob"));
@@ -132,7 +135,7 @@ async fn taken_over(wish: Wish<'static>) -> (Stage, RunResult) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_run_of_a_living_operator_is_stopped_and_undone() {
+async fn an_active_run_is_taken_over_and_rolled_back() {
     let (stage, result) = Box::pin(taken_over(Wish::RollBack)).await;
     let by = "bob@test".to_owned();
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::RolledBack { cause: Cause::Asked { by } }));
@@ -140,24 +143,24 @@ async fn the_run_of_a_living_operator_is_stopped_and_undone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_run_of_a_living_operator_is_stopped_for_good() {
+async fn an_active_run_is_taken_over_and_aborted() {
     let (stage, result) = Box::pin(taken_over(Wish::Abort)).await;
     assert_eq!(result.conclusion, Conclusion::Ended(Ending::Aborted { by: "bob@test".to_owned() }));
     assert!(stage.cpus().iter().any(|(asked, _)| asked == "150m"), "the pods stay as they are: {:?}", stage.cpus());
-    assert!(result.pods.iter().all(|pod| pod.state != PodState::Chosen), "where they stand is told: {:?}", result.pods);
+    assert!(result.pods.iter().all(|pod| pod.state != PodState::Chosen), "pod states are reported: {:?}", result.pods);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_run_of_a_living_operator_goes_on_elsewhere() {
+async fn an_active_run_is_taken_over_and_resumed() {
     let (stage, result) = Box::pin(taken_over(Wish::Resume)).await;
     assert_eq!((result.run, result.exit_code), (1, 0));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
 
-/// Bob and carl both ask ann to stop. Whoever of them has to wait does not wait for the other one's whole run.
+/// Bob and Carl both request a takeover. The loser must not wait for the winner's whole run.
 #[rstest]
 #[tokio::test(start_paused = true)]
-async fn of_two_who_take_over_the_later_one_is_heard_too(#[values(100, 400, 700, 1000)] later: u64) {
+async fn both_of_two_concurrent_takeovers_are_served(#[values(100, 400, 700, 1000)] later: u64) {
     let stage = Stage::eleven().await;
     let (ann, bob, carl) = (stage.actor("ann"), stage.actor("bob"), stage.actor("carl"));
     let slow = Policy { pause: Duration::from_mins(1), ..policy() };
@@ -180,10 +183,10 @@ async fn of_two_who_take_over_the_later_one_is_heard_too(#[values(100, 400, 700,
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wish_that_came_after_the_end_does_not_stop_the_rollback_it_was_for() {
+async fn a_takeover_of_an_ended_run_does_not_stop_its_own_rollback() {
     let stage = Stage::eleven().await;
     let _ = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    // Ann's process died after its last write: the lease is still held, and bob asks a dead one to stop.
+    // Ann's process died after its last write, so the lease is still held by a dead process.
     stage.hold_lease("ann@test:1:2").await;
     let undone = stage.actor("bob").act(Wish::TakeOver(Box::new(Wish::RollBack))).await.unwrap();
     assert_eq!(undone.exit_code, 0);
@@ -191,7 +194,7 @@ async fn a_wish_that_came_after_the_end_does_not_stop_the_rollback_it_was_for() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_is_asked_to_stop_for_what_would_be_declined() {
+async fn no_takeover_is_requested_for_a_declined_command() {
     let stage = Stage::eleven().await;
     let _ = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     stage.hold_lease("ann@test:1:2").await;

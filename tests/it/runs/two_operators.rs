@@ -1,5 +1,5 @@
-//! Two operators on one workload: one is stopped for longer than its lease and goes on, or is killed. Whoever does not
-//! hold the workload patches nothing after the other's first write.
+//! Fencing between two processes, when one is killed or suspended for longer than its lease. The old holder must patch
+//! nothing after the new holder's first write.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -35,11 +35,11 @@ fn slow(stage: &Stage, seed: u64) {
     })));
 }
 
-/// Three pods, one a step, with short waits: a try is about who may write, not about how much there is to do.
+/// A short run: these tests are about fencing, not scale.
 fn wish() -> Wish<'static> {
     let policy = Policy {
         steps: "1,100%".parse().unwrap(),
-        // One after the other: between two patches nothing is written, so only the lease stands in the way of the next.
+        // Serial patches with no record write in between, so only the lease can stop the next one.
         max_in_flight: 1,
         pause: Duration::from_millis(500),
         min_ready: Duration::from_secs(1),
@@ -48,8 +48,8 @@ fn wish() -> Wish<'static> {
     Wish::Rollout("app=requests.cpu=150m", policy)
 }
 
-/// Ann works and is stopped at a random moment, for longer than her lease, or killed there; bob comes meanwhile, with a
-/// clock one hour off. Returns how many patches ann sent after bob's first write to the record, and whether bob wrote.
+/// Kills Ann's process or suspends it past its lease at a random moment, while Bob takes over with a clock that is one
+/// hour off. Returns Ann's patches after Bob's first record write, and whether Bob wrote.
 async fn one(seed: u64) -> (usize, bool) {
     let mut dice = Dice(seed);
     let stage = Stage::with(SandboxConfig::default(), &WEB.replace("replicas: 11", "replicas: 5"), 5).await;
@@ -64,7 +64,7 @@ async fn one(seed: u64) -> (usize, bool) {
     let finished = tokio::time::timeout(Duration::from_millis(work), &mut first).await.is_ok();
     let second = async {
         tokio::time::sleep(late).await;
-        // Turned away while ann is alive: a person comes again.
+        // Retry while Ann holds the lease, as a user would.
         for _ in 0..100 {
             if stage.actor_with_clock("bob", off).act(wish()).await.is_ok() {
                 break;
@@ -94,7 +94,7 @@ async fn one(seed: u64) -> (usize, bool) {
     (late, true)
 }
 
-/// Every try has a clock, a cluster and a runtime of its own, and leaves nothing behind.
+/// Each seed gets its own clock, cluster and runtime.
 fn tries(seeds: Range<u64>) {
     let (count, mut taken) = (seeds.end - seeds.start, 0);
     let mut lost = Vec::new();
@@ -107,26 +107,26 @@ fn tries(seeds: Range<u64>) {
         }
     }
     println!("{count} tries, the other took over in {taken}, late patches (seed, patches): {lost:?}");
-    assert!(lost.is_empty(), "patches of the one who lost the workload (seed, patches): {lost:?}");
+    assert!(lost.is_empty(), "patches by the old holder (seed, patches): {lost:?}");
     assert!(taken > count / 2, "only {taken} take-overs");
 }
 
 #[test]
-fn nobody_patches_what_the_other_holds_part_1() {
+fn the_old_holder_is_fenced_part_1() {
     tries(0..100);
 }
 
 #[test]
-fn nobody_patches_what_the_other_holds_part_2() {
+fn the_old_holder_is_fenced_part_2() {
     tries(100..200);
 }
 
 #[test]
-fn nobody_patches_what_the_other_holds_part_3() {
+fn the_old_holder_is_fenced_part_3() {
     tries(200..300);
 }
 
 #[test]
-fn nobody_patches_what_the_other_holds_part_4() {
+fn the_old_holder_is_fenced_part_4() {
     tries(300..400);
 }

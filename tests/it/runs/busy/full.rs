@@ -1,4 +1,4 @@
-//! Nodes without room: pods that have less than their template gives, and successors that find no place.
+//! Full nodes: pods that run below their template's requests, and replacements that cannot be scheduled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::{at, end, ends, is_step_at_target, policy, resize, scale, web_pods, w
 
 const WISH: &str = "app=requests.cpu=500m";
 
-/// Pods with 100m of the 500m that their template gives. Their node is full; `second` has this much CPU, if it is there.
+/// Pods at 100m whose template requests 500m, on a full node. `second` is the CPU of an optional second node.
 async fn full(replicas: usize, second: Option<&str>) -> Stage {
     let mut nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
     nodes.extend(second.map(|cpu| NodeConfig::new("node-2", cpu, "8Gi")));
@@ -30,9 +30,9 @@ fn evicts(steps: &str) -> Policy {
     Policy { on_deferred: OnDeferred::Evict, ..policy(steps) }
 }
 
-/// Without the time in which the API server said nothing, the successor comes in time.
+/// The replacement is ready in time only if the outage is not counted.
 #[tokio::test(start_paused = true)]
-async fn the_time_of_an_outage_counts_against_no_limit() {
+async fn an_outage_does_not_count_toward_timeouts() {
     let stage = full(3, Some("2")).await;
     let (ann, sandbox) = (stage.actor("ann"), &stage.sandbox);
     sandbox.behave(NAMESPACE, "web", |pod| pod.ready_delay = Duration::from_secs(35));
@@ -50,7 +50,7 @@ async fn the_time_of_an_outage_counts_against_no_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_of_an_autoscaler_that_no_node_takes_does_not_hold_the_run() {
+async fn an_unschedulable_scale_up_pod_does_not_block_the_run() {
     let stage = full(3, Some("1600m")).await;
     let ann = stage.actor("ann");
     let policy = Policy { pause: Duration::from_secs(40), ..evicts("100%") };
@@ -61,12 +61,12 @@ async fn a_pod_of_an_autoscaler_that_no_node_takes_does_not_hold_the_run() {
     let homeless = web_pods(&view).into_iter().filter(|pod| pod["spec"]["nodeName"].is_null()).collect::<Vec<_>>();
     assert_eq!((homeless.len(), pods.iter().filter(|has| *has == "500m").count()), (1, 3), "{pods:?}");
     assert_eq!(denied, Vec::<String>::new());
-    // Left out, or named.
+    // The pod is either ignored or listed in the result.
     let is_named = result.pods.iter().any(|pod| homeless[0]["metadata"]["name"] == *pod.name);
     assert_eq!(exit_code, if is_named { 8 } else { 0 }, "{result:?}");
 }
 
-/// Three pods that somebody else has asked to grow, on a node without room.
+/// Three pods on a full node, each with a Deferred resize from another client.
 async fn asked_already(policy: Policy) -> (Stage, RunResult, Duration) {
     let stage = full(3, None).await;
     for _ in 0..3 {
@@ -86,29 +86,29 @@ async fn asked_already(policy: Policy) -> (Stage, RunResult, Duration) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_that_ask_and_do_not_have_are_waited_for() {
+async fn already_deferred_pods_are_awaited() {
     let (stage, result, took) = asked_already(policy("100%")).await;
     let (exit_code, denied, pods) = end(&stage, &result, "requests.cpu").await;
     assert!(matches!(exit_code, 3 | 4), "{result:?}");
     assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
     assert!(denied.len() == 1 && denied[0].contains("Deferred"), "{denied:?}");
     assert_eq!(result.pods.len(), 3, "{result:?}");
-    assert_eq!(pods, vec!["100m".to_owned(); 3], "the ask is taken back");
+    assert_eq!(pods, vec!["100m".to_owned(); 3], "the pending resize is cancelled");
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_that_ask_and_do_not_have_are_named_when_they_are_skipped() {
+async fn already_deferred_pods_are_listed_when_skipped() {
     let (stage, result, took) = asked_already(Policy { on_deferred: OnDeferred::Skip, ..policy("100%") }).await;
     assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
     let (exit_code, _, pods) = end(&stage, &result, "requests.cpu").await;
-    assert_eq!(pods, vec!["100m".to_owned(); 3], "the ask is taken back");
+    assert_eq!(pods, vec!["100m".to_owned(); 3], "the pending resize is cancelled");
     assert_ne!(exit_code, 0, "{result:?}");
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Skipped).count(), 3, "{result:?}");
 }
 
-/// The first pod leaves; a budget then holds the second one.
+/// The first pod is evicted, and a PDB then blocks the second.
 #[tokio::test(start_paused = true)]
-async fn an_eviction_that_a_budget_holds_ends_with_its_limit() {
+async fn an_eviction_blocked_by_a_pdb_times_out() {
     let stage = full(2, Some("2")).await;
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(8));
     let sandbox = stage.sandbox.clone();

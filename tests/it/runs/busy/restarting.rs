@@ -1,4 +1,4 @@
-//! Memory limits: pods that restart for them, budgets over these, and applications that use what they got.
+//! Memory limits: resizes that restart pods, their PDBs, and applications that use the added memory.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,7 +26,7 @@ async fn restarting(replicas: usize, behaviour: Behaviour) -> Stage {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_budget_of_one_pod_takes_one_pod() {
+async fn a_pdb_limits_concurrent_restarts() {
     let slow = Behaviour {
         actuation_delay: Duration::from_secs(8),
         restart_delay: Duration::from_secs(10),
@@ -42,7 +42,7 @@ async fn a_budget_of_one_pod_takes_one_pod() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_does_not_come_back_takes_no_other_with_it() {
+async fn a_pod_that_stays_unready_blocks_further_restarts() {
     let stage = restarting(3, Behaviour::default()).await;
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
     let fewest = fewest_ready(&stage);
@@ -58,7 +58,7 @@ async fn a_pod_that_does_not_come_back_takes_no_other_with_it() {
     assert!(denied.len() == 1 && denied[0].contains(unready), "{unready} is not ready: {denied:?}");
 }
 
-/// Its restart takes nobody away: it is away already.
+/// Restarting a pod that is already unavailable is not a disruption.
 #[tokio::test(start_paused = true)]
 async fn the_pod_that_uses_up_the_budget_is_restored_at_once() {
     let stage = restarting(4, Behaviour::default()).await;
@@ -75,10 +75,10 @@ async fn the_pod_that_uses_up_the_budget_is_restored_at_once() {
 
 /// Killed at the old limit, which the change would have raised.
 #[tokio::test(start_paused = true)]
-async fn a_kill_before_the_patch_does_not_speak_against_the_change() {
+async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
     let slow = Behaviour { restart_delay: Duration::from_secs(10), ..Behaviour::default() };
     let stage = restarting(4, slow).await;
-    // A resize arms one kill, for whichever pods the run has not come to by then.
+    // A resize schedules one OOM kill, which hits the pods that the run has not reached by then.
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.oom_after_resize = Some(Duration::from_secs(12)));
     for _ in 0..4 {
         let pod = at(&stage, "100m");
@@ -88,26 +88,26 @@ async fn a_kill_before_the_patch_does_not_speak_against_the_change() {
     stage.sandbox.behave_normally();
     let result = ends(&stage.actor("ann"), Wish::Rollout("app=limits.memory=256Mi", policy("100%"))).await;
     assert_eq!(end(&stage, &result, "limits.memory").await, fine("256Mi", 4));
-    // Once for the change, and once more where it was killed.
+    // One restart for the resize, and one more for the OOM kill.
     let view = stage.sandbox.view();
     let restarts = |pod: &Value| pod["status"]["containerStatuses"][0]["restartCount"].as_u64().unwrap();
-    assert!(web_pods(&view).into_iter().map(restarts).max() == Some(2), "nobody was killed before its patch");
+    assert!(web_pods(&view).into_iter().map(restarts).max() == Some(2), "no pod was killed before its patch");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_that_no_pod_can_follow_ends_and_names_them() {
+async fn an_impossible_rollback_ends_and_lists_the_pods() {
     let stage = super::pods(4).await;
     let two = Policy { max_in_flight: 2, ..policy("100%") };
     let done = ends(&stage.actor("ann"), Wish::Rollout("app=limits.memory=256Mi", two)).await;
     assert_eq!(end(&stage, &done, "limits.memory").await, fine("256Mi", 4));
-    // The application uses what it got.
+    // The application uses the added memory.
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
     stage.sandbox.clear_requests();
     let result = ends(&stage.actor("ann"), Wish::RollBack).await;
     let requests = stage.sandbox.requests();
     let tried = requests.iter().filter(|request| request.path.ends_with("/resize")).map(|request| &request.path);
     assert_eq!(tried.collect::<std::collections::BTreeSet<_>>().len(), 4, "every pod is tried");
-    // What was asked for and not given is taken back.
+    // The failed resizes are cancelled.
     assert_eq!(end(&stage, &result, "limits.memory").await, (4, Vec::new(), vec!["256Mi".to_owned(); 4]));
     assert_eq!(result.pods.len(), 4);
     for pod in &result.pods {
@@ -116,10 +116,10 @@ async fn a_rollback_that_no_pod_can_follow_ends_and_names_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_has_not_to_shrink_before_it_grows() {
+async fn a_superseded_pod_does_not_shrink_before_it_grows() {
     let stage = super::pods(4).await;
     interrupted(&stage, "app=limits.memory=256Mi", policy("3,100%")).await;
-    // The application uses what it got.
+    // The application uses the added memory.
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
     let result = ends(&stage.actor("ann"), Wish::Rollout("app=limits.memory=512Mi", policy("1,100%"))).await;
     assert_eq!(end(&stage, &result, "limits.memory").await, fine("512Mi", 4));
