@@ -278,7 +278,7 @@ pub(super) async fn list_pods<P: Send + 'static>(
     }
 }
 
-/// Classifies a rejected resize (docs/resize.md, "What the API server answers").
+/// Classifies a rejected resize (docs/resize.md, "API server responses").
 fn refusal(status: &Status, mode: WriteMode) -> ResizeAnswer {
     let message = explain::one_line(&status.message);
     let causes = status.details.iter().flat_map(|details| &details.causes);
