@@ -33,11 +33,11 @@ pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandR
 
 /// Returns once the source has changed and the run has been told to stop.
 async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer: &Newer, run: Running) {
-    let mut said = String::new();
+    let mut last_error = String::new();
     loop {
         tokio::time::sleep(EVERY).await;
         match look(args, session, current).await {
-            Ok(None) => said.clear(),
+            Ok(None) => last_error.clear(),
             Ok(Some(next)) => {
                 let (origin, revision) = (&next.origin, next.revision());
                 run.notice(format!("{origin} now recommends revision {revision}: superseding this run"));
@@ -48,9 +48,9 @@ async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer:
             // The source may be half written or briefly missing, so the run continues.
             Err(error) => {
                 let text = format!("cannot follow the recommendation: {:#}", error.error);
-                if text != said {
+                if text != last_error {
                     run.notice(text.clone());
-                    said = text;
+                    last_error = text;
                 }
             }
         }

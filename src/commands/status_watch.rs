@@ -42,7 +42,7 @@ pub async fn one(session: &Session, reader: &KubeReader<'_>, workload: WorkloadV
 /// One document for each change.
 async fn documents(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     let (context, yaml) = (session.connection.context.as_deref(), session.output.output == OutputFormat::Yaml);
-    let mut told = None;
+    let mut printed = None;
     let mut failed = None;
     let mut show = |status: &Status, now: Timestamp, _: Option<&WorkloadView>| {
         let view = StatusView { context, status, now };
@@ -50,7 +50,7 @@ async fn documents(session: &Session, reader: &KubeReader<'_>, workload: Workloa
         // A lease renewal is not a change.
         compared.fields["holder"]["renewedAt"] = Value::Null;
         let compared = Sha256::digest(compared.line());
-        if told.replace(compared) != Some(compared) {
+        if printed.replace(compared) != Some(compared) {
             let value = status_json::json(&view);
             let text = if yaml { document::yaml(&value).map(|text| format!("---\n{text}")) } else { Ok(value.line()) };
             if let Err(error) = text.and_then(|text| print(&text)) {
@@ -67,7 +67,7 @@ async fn documents(session: &Session, reader: &KubeReader<'_>, workload: Workloa
 /// Shows the same view as the process that drives the run.
 async fn events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     let screen = screen(session);
-    let mut scenery = Scenery {
+    let mut watched = Scenery {
         workload: workload.reference.clone(),
         context: session.connection.context.clone(),
         template: workload.template.clone(),
@@ -76,13 +76,13 @@ async fn events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadVi
     let mut lost = None;
     let mut show = |status: &Status, now: Timestamp, workload: Option<&WorkloadView>| {
         if let Some(workload) = workload {
-            scenery.template.clone_from(&workload.template);
+            watched.template.clone_from(&workload.template);
         }
         let (Some(run), Some(seen)) = (&status.record.run, &status.survey) else {
             lost = Some(status.gone.clone().unwrap_or_else(|| "the record is gone".to_owned()));
             return ControlFlow::Break(());
         };
-        for (at, event) in follow.next(&scenery, run, seen, now) {
+        for (at, event) in follow.next(&watched, run, seen, now) {
             screen.event(at, &event);
         }
         if follow.is_over() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -118,13 +118,13 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
 
 /// Lists the records of one or all namespaces, then prints each one that changes.
 pub async fn all(session: &Session, all: bool) -> CommandResult {
-    let mut told = std::collections::BTreeMap::new();
+    let mut printed = std::collections::BTreeMap::new();
     let (mut first, mut waits) = (true, false);
     loop {
         let mut listed = status::listed(session, all).await?;
         listed.retain(|one| {
             let value = status_list::item(one);
-            told.insert(one.workload.clone(), value.clone()) != Some(value)
+            printed.insert(one.workload.clone(), value.clone()) != Some(value)
         });
         if first && listed.is_empty() && !std::mem::replace(&mut waits, true) {
             tell(&format!("{}; waiting for one (Ctrl-C to stop)\n", status::none_recorded(session, all)));

@@ -44,14 +44,14 @@ impl Follow {
     }
 
     /// The events since the last snapshot, each with its recorded time, or else `now`.
-    pub fn next(&mut self, scenery: &Scenery, run: &Run, seen: &Survey, now: Timestamp) -> Vec<(Timestamp, Event)> {
+    pub fn next(&mut self, watched: &Scenery, run: &Run, seen: &Survey, now: Timestamp) -> Vec<(Timestamp, Event)> {
         let mut events = Vec::new();
         let is_known = self.run == Some(run.started.run);
         if !is_known || run.resumed != self.resumed {
             // A resumed run is reported from the start, because the previous process's state no longer applies.
             *self = Self { run: Some(run.started.run), resumed: run.resumed, ..Self::default() };
             let at = run.resumed.filter(|_| is_known).unwrap_or(run.at);
-            events.push((at, Event::Started(Box::new(started(scenery, run)))));
+            events.push((at, Event::Started(Box::new(started(watched, run)))));
         }
         let begins = events.len();
         self.tell_steps(run, now, &mut events);
@@ -62,7 +62,7 @@ impl Follow {
             let pods = run.intents.values().filter(|intent| intent.fate != Fate::Foreign).count();
             events.push((*since, Event::RollbackStarted { cause: cause.clone(), pods }));
         }
-        let turns = self.tell_pods(seen, now, &mut events);
+        let rollback_ahead = self.tell_pods(seen, now, &mut events);
         if run.stopped != self.stopped {
             self.stopped.clone_from(&run.stopped);
             if let (Some(stop), false) = (&run.stopped, run.is_ended()) {
@@ -70,7 +70,7 @@ impl Follow {
             }
         }
         let waiting = waiting(run, seen);
-        if waiting != self.waiting && !turns {
+        if waiting != self.waiting && !rollback_ahead {
             self.waiting.clone_from(&waiting);
             events.push((now, Event::Waiting { on: waiting }));
         }
@@ -93,49 +93,49 @@ impl Follow {
     /// Reports changed pods, dating a new one from when it entered its state. Returns `true` if pods are rolling back
     /// but the record, which is polled less often, does not show it yet.
     fn tell_pods(&mut self, seen: &Survey, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) -> bool {
-        let mut turns = false;
+        let mut rollback_ahead = false;
         for (uid, pod) in &seen.pods {
-            let told = self.pods.get(uid);
-            if told == Some(pod) {
+            let reported = self.pods.get(uid);
+            if reported == Some(pod) {
                 continue;
             }
             let is_unpatched = |pod: &PodEvent| pod.state == PodState::Chosen && !pod.restoring;
-            if is_unpatched(pod) && told.is_some_and(|told| !is_unpatched(told)) {
-                turns = true;
+            if is_unpatched(pod) && reported.is_some_and(|reported| !is_unpatched(reported)) {
+                rollback_ahead = true;
                 continue;
             }
-            let since = seen.since.get(uid).copied().filter(|_| told.is_none());
+            let since = seen.since.get(uid).copied().filter(|_| reported.is_none());
             self.pods.insert(uid.clone(), pod.clone());
             events.push((since.unwrap_or(now), Event::Pod(pod.clone())));
         }
-        turns
+        rollback_ahead
     }
 
     fn tell_steps(&mut self, run: &Run, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) {
         for record in &run.steps {
-            let told = self.steps.iter().find(|told| told.step == record.step).cloned();
+            let reported = self.steps.iter().find(|reported| reported.step == record.step).cloned();
             let share = share(run, record.step);
             let new = run.intents.iter().filter(|(uid, intent)| {
                 intent.fate == Fate::Taken { step: record.step } && !self.pods.contains_key(*uid)
             });
             let pods = new.map(|(_, intent)| intent.name.clone()).collect::<Vec<_>>();
-            if told.is_none() || !pods.is_empty() {
+            if reported.is_none() || !pods.is_empty() {
                 let eligible = run.started.eligible;
                 let wanted = share.of(eligible);
-                let at = if told.is_some() { now } else { record.started };
+                let at = if reported.is_some() { now } else { record.started };
                 events.push((at, Event::StepStarted { step: record.step, share, wanted, eligible, pods }));
             }
             if let Some(at) = record.at_target
-                && told.as_ref().is_none_or(|told| told.at_target.is_none())
+                && reported.as_ref().is_none_or(|reported| reported.at_target.is_none())
             {
                 events.push((at, Event::StepAtTarget { step: record.step, pods: record.pods }));
             }
-            let known = told.as_ref().map_or(0, |told| told.looks.len());
+            let known = reported.as_ref().map_or(0, |reported| reported.looks.len());
             for look in record.looks.iter().skip(known) {
                 events.push((look.at, Event::Looked { step: record.step, look: Box::new(look.clone()) }));
             }
             if let Some(at) = record.passed
-                && told.as_ref().is_none_or(|told| told.passed.is_none())
+                && reported.as_ref().is_none_or(|reported| reported.passed.is_none())
             {
                 events.push((at, Event::StepPassed { step: record.step, share, pods: record.pods }));
             }
@@ -157,12 +157,12 @@ fn share(run: &Run, step: usize) -> Share {
     shares.get(step).or(shares.last()).copied().unwrap_or(Share::Percent(100))
 }
 
-fn started(scenery: &Scenery, run: &Run) -> Started {
+fn started(watched: &Scenery, run: &Run) -> Started {
     Started {
-        workload: scenery.workload.clone(),
+        workload: watched.workload.clone(),
         run: run.started.run,
         revision: run.started.revision.clone(),
-        context: scenery.context.clone(),
+        context: watched.context.clone(),
         operator: run.operator().to_owned(),
         resumed: run.resumed.is_some(),
         undoes: matches!(run.stage, Stage::RollingBack { keeps: false, .. }),
@@ -175,7 +175,7 @@ fn started(scenery: &Scenery, run: &Run) -> Started {
         refused: Vec::new(),
         target: run.started.target.clone(),
         before: run.baseline_blocks(),
-        template: scenery.template.clone(),
+        template: watched.template.clone(),
     }
 }
 
@@ -207,7 +207,7 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn scenery() -> Scenery {
+    fn watched() -> Scenery {
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
         Scenery { workload, context: None, template: ContainerResources::new() }
     }
@@ -264,8 +264,8 @@ mod tests {
     }
 
     /// The events as text, each with its second and its step or pod.
-    fn told(follow: &mut Follow, record: &Record, seen: &Survey, now: i64) -> Vec<String> {
-        let events = follow.next(&scenery(), record.run.as_ref().unwrap(), seen, at(now));
+    fn reported(follow: &mut Follow, record: &Record, seen: &Survey, now: i64) -> Vec<String> {
+        let events = follow.next(&watched(), record.run.as_ref().unwrap(), seen, at(now));
         let word = |(at, event): (Timestamp, Event)| {
             let what = match event {
                 Event::Started(started) => format!("run {} by {}", started.run, started.operator),
@@ -288,14 +288,14 @@ mod tests {
     fn replays_the_run_and_then_reports_only_changes() {
         let mut follow = Follow::default();
         let record = begun();
-        let first = told(&mut follow, &record, &seen(&[PodState::InProgress]), 5);
+        let first = reported(&mut follow, &record, &seen(&[PodState::InProgress]), 5);
         assert_eq!(first, ["0: run 1 by ana@laptop", "1: step 0 1 web-0", "5: web-0 InProgress"]);
-        assert_eq!(told(&mut follow, &record, &seen(&[PodState::InProgress]), 6), [""; 0]);
+        assert_eq!(reported(&mut follow, &record, &seen(&[PodState::InProgress]), 6), [""; 0]);
 
         let record = write(record, 7, vec![Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() }]);
         let record = write(record, 8, vec![Entry::Passed { step: 0 }]);
         let record = write(record, 8, vec![taken(1)]);
-        let more = told(&mut follow, &record, &seen(&[PodState::Ready, PodState::Chosen]), 9);
+        let more = reported(&mut follow, &record, &seen(&[PodState::Ready, PodState::Chosen]), 9);
         let want = ["7: target 0", "8: passed 0", "8: step 1 2 web-1", "9: web-0 Ready", "9: web-1 Chosen"];
         assert_eq!(more, want);
         assert!(!follow.is_over());
@@ -306,7 +306,7 @@ mod tests {
         let result = RunResult {
             conclusion: Conclusion::Ended(ending),
             exit_code: 0,
-            workload: scenery().workload,
+            workload: watched().workload,
             run: 1,
             revision: Revision::try_from("a".repeat(64)).unwrap(),
             target: ContainerResources::new(),
@@ -322,7 +322,7 @@ mod tests {
             next: Vec::new(),
         };
         let seen = Survey { result: Some(result), ..seen(&[PodState::Ready, PodState::Ready]) };
-        assert_eq!(told(&mut follow, &record, &seen, 11), ["11: web-1 Ready", "11: result"]);
+        assert_eq!(reported(&mut follow, &record, &seen, 11), ["11: web-1 Ready", "11: result"]);
         assert!(follow.is_over());
     }
 
@@ -330,33 +330,33 @@ mod tests {
     fn a_resumed_run_is_replayed_without_the_earlier_stop() {
         let (mut follow, ready) = (Follow::default(), seen(&[PodState::InProgress]));
         let record = write(begun(), 3, vec![Entry::Stopped(Stop::Interrupted { signal: 2 })]);
-        let _ = told(&mut follow, &begun(), &ready, 2);
+        let _ = reported(&mut follow, &begun(), &ready, 2);
         let stopped = [
             "4: its process stopped by signal 2; the run can be resumed",
             "4: waits for the run to be resumed: no process is running it",
         ];
-        assert_eq!(told(&mut follow, &record, &ready, 4), stopped);
+        assert_eq!(reported(&mut follow, &record, &ready, 4), stopped);
         let record = write_as("mail@vm", record, 9, vec![Entry::Resumed]);
-        let anew = ["9: run 1 by mail@vm", "9: step 0 1 web-0", "10: web-0 InProgress"];
-        assert_eq!(told(&mut follow, &record, &ready, 10), anew);
+        let replayed = ["9: run 1 by mail@vm", "9: step 0 1 web-0", "10: web-0 InProgress"];
+        assert_eq!(reported(&mut follow, &record, &ready, 10), replayed);
     }
 
     #[test]
     fn a_rollback_ahead_of_the_record_is_not_reported_as_unpatched() {
         let mut follow = Follow::default();
         let first = Survey { since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]), ..seen(&[PodState::Ready]) };
-        assert_eq!(told(&mut follow, &begun(), &first, 5)[2], "2: web-0 Ready", "dated from the state change");
-        assert_eq!(told(&mut follow, &begun(), &seen(&[PodState::Chosen]), 6), [""; 0]);
+        assert_eq!(reported(&mut follow, &begun(), &first, 5)[2], "2: web-0 Ready", "dated from the state change");
+        assert_eq!(reported(&mut follow, &begun(), &seen(&[PodState::Chosen]), 6), [""; 0]);
         let cause = crate::core::rollout::cause::Cause::Asked { by: "ana@laptop".into() };
         let record = write(begun(), 6, vec![Entry::RollbackStarted { cause, keeps: false }]);
         let mut back = seen(&[PodState::Restored]);
         back.pods.values_mut().for_each(|pod| pod.restoring = true);
-        assert_eq!(told(&mut follow, &record, &back, 7), ["6: rollback", "7: web-0 Restored"]);
+        assert_eq!(reported(&mut follow, &record, &back, 7), ["6: rollback", "7: web-0 Restored"]);
     }
 
     #[test]
     fn timestamps_are_clamped_when_the_record_clock_is_ahead() {
-        let first = told(&mut Follow::default(), &begun(), &seen(&[PodState::Ready]), 0);
+        let first = reported(&mut Follow::default(), &begun(), &seen(&[PodState::Ready]), 0);
         assert_eq!(first, ["0: run 1 by ana@laptop", "0: step 0 1 web-0", "0: web-0 Ready"]);
     }
 }

@@ -125,7 +125,7 @@ mod tests {
     fn restarts_beyond_the_expected(#[case] is: u32, #[case] expected: u32, #[case] want: Option<&str>) {
         let view = seen(|c| (c.restart_count, c.last_end) = (is, Some(end("Error", 1))));
         let found = judge(&view, &counts(2.min(is)), &counts(expected));
-        assert_eq!(found.map(|ill| ill.message).as_deref(), want);
+        assert_eq!(found.map(|unhealthy| unhealthy.message).as_deref(), want);
     }
 
     #[test]

@@ -221,7 +221,9 @@ impl fmt::Display for Resources {
 
 /// Whether the template has every target value.
 pub fn carries(template: &ContainerResources, target: &ContainerResources) -> bool {
-    target.iter().all(|(name, wanted)| template.get(name).is_some_and(|born| wanted.changes_from(born).is_empty()))
+    target
+        .iter()
+        .all(|(name, wanted)| template.get(name).is_some_and(|in_template| wanted.changes_from(in_template).is_empty()))
 }
 
 /// ` --set app=requests.cpu=250m`, one for each container.
@@ -255,10 +257,10 @@ pub fn common(of: &ContainerResources, named: &ContainerResources) -> ContainerR
 pub fn born_with(target: &ContainerResources, template: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
     for (name, wanted) in target {
-        let Some(born) = template.get(name) else { continue };
-        let changed = wanted.changes_from(born);
+        let Some(in_template) = template.get(name) else { continue };
+        let changed = wanted.changes_from(in_template);
         for (key, _) in changed.present() {
-            out.entry(name.clone()).or_default().set(key, born.get(key));
+            out.entry(name.clone()).or_default().set(key, in_template.get(key));
         }
     }
     out

@@ -169,10 +169,11 @@ pub fn status(
         WorkloadSighting::Gone(message) => (ContainerResources::new(), Some(message.clone())),
     };
     let target = run.map(|run| run.started.target.clone()).unwrap_or_default();
-    let given = record.given_to_new_pods().cloned().unwrap_or_default();
+    let overrides = record.given_to_new_pods().cloned().unwrap_or_default();
     let values = values(&target, &template, observation.pods);
     let in_run = |uid: &PodUid| seen.as_ref().and_then(|seen| seen.pods.get(uid).cloned());
-    let mut pods = observation.pods.values().map(|pod| pod_status(pod, in_run(&pod.uid), &values, [&template, &given]));
+    let mut pods =
+        observation.pods.values().map(|pod| pod_status(pod, in_run(&pod.uid), &values, [&template, &overrides]));
     let mut pods = pods.by_ref().collect::<Vec<_>>();
     // Deleted pods are listed only while their run is unfinished.
     if let Some(seen) = seen.as_ref().filter(|seen| seen.result.is_none()) {
@@ -180,7 +181,7 @@ pub fn status(
         pods.extend(gone.map(|(uid, event)| gone_pod(uid, event, values.len())));
     }
     pods.sort_by(|a, b| rank(a).cmp(&rank(b)));
-    let wanted = given.is_empty() && run.is_some_and(|run| keeps_values(&run.stage));
+    let wanted = overrides.is_empty() && run.is_some_and(|run| keeps_values(&run.stage));
     let born_with = if wanted { resources::born_with(&target, &template) } else { ContainerResources::new() };
     let (delivery, is_free, parent) = match observation.workload {
         WorkloadSighting::Present(view) => {
@@ -253,9 +254,9 @@ impl Drift {
     }
 }
 
-/// `born` holds the template's values and the admission policy's overrides.
-fn drift(name: &str, key: Key, container: &ContainerView, born: [&ContainerResources; 2]) -> Drift {
-    let [template, policy] = born;
+/// `new_pod_sources` holds the template's values and the admission policy's overrides.
+fn drift(name: &str, key: Key, container: &ContainerView, new_pod_sources: [&ContainerResources; 2]) -> Drift {
+    let [template, policy] = new_pod_sources;
     let allocated = container.allocated.and_then(|amounts| match key {
         Key::RequestsCpu => amounts.cpu.map(super::quantity::Millicores::get),
         Key::RequestsMemory => amounts.memory.map(super::quantity::Bytes::get),
@@ -275,10 +276,10 @@ fn pod_status(
     pod: &PodView,
     in_run: Option<PodEvent>,
     values: &[(String, Key)],
-    born: [&ContainerResources; 2],
+    new_pod_sources: [&ContainerResources; 2],
 ) -> PodStatus {
     let one = |(name, key): &(String, Key)| {
-        pod.containers.get(name.as_str()).map_or_else(Drift::default, |c| drift(name, *key, c, born))
+        pod.containers.get(name.as_str()).map_or_else(Drift::default, |c| drift(name, *key, c, new_pod_sources))
     };
     PodStatus {
         name: pod.name.clone(),

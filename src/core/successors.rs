@@ -21,16 +21,16 @@ pub fn meant(record: &Record) -> Option<&RunStarted> {
 /// Describes the values that replacement pods get instead of the target, such as `app: requests.memory 32Mi, no
 /// limits.cpu`. `None` if they get the target.
 pub fn born_without(workload: &WorkloadView, record: &Record, target: &ContainerResources) -> Option<String> {
-    let mut born = workload.template.clone();
+    let mut new_pod = workload.template.clone();
     for (name, given) in record.given_to_new_pods().into_iter().flatten() {
-        born.entry(name.clone()).and_modify(|block| *block = block.overlaid(given));
+        new_pod.entry(name.clone()).and_modify(|block| *block = block.overlaid(given));
     }
-    if carries(&born, target) {
+    if carries(&new_pod, target) {
         return None;
     }
     let mut out = String::new();
     for (name, wanted) in target {
-        let has = born.get(name).copied().unwrap_or_default();
+        let has = new_pod.get(name).copied().unwrap_or_default();
         let changes = wanted.changes_from(&has);
         if !changes.is_empty() {
             let gap = if out.is_empty() { "" } else { "; " };
@@ -67,7 +67,7 @@ pub fn warnings(workload: &WorkloadView, record: &Record, operator: &Operator, p
     // Pods that were replaced or changed since then have no values to lose.
     let has_values = |started: &&RunStarted| pods.iter().any(|pod| has(pod, &started.target));
     let Some(started) = meant(record).filter(has_values) else { return out };
-    let Some(born) = born_without(workload, record, &started.target) else { return out };
+    let Some(new_pod) = born_without(workload, record, &started.target) else { return out };
     let lost = match (record.active(), operator.is_at_work()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
         (Some(_), false) => {
@@ -82,7 +82,7 @@ pub fn warnings(workload: &WorkloadView, record: &Record, operator: &Operator, p
             format!("replacement pods lose the validated values of run {}. `{export}` keeps them.", started.run)
         }
     };
-    out.push(format!("The template of {reference} has {born}: {lost}"));
+    out.push(format!("The template of {reference} has {new_pod}: {lost}"));
     out
 }
 

@@ -103,7 +103,7 @@ pub fn workload(template: &str) -> WorkloadView {
     }
 }
 
-/// A running, ready pod `web-0` with these containers and the resulting QoS class.
+/// A running, ready pod `web-0` with these containers and the resulting `QosClass`.
 pub fn pod(list: &[(&str, &str)]) -> PodView {
     let containers = list.iter().map(|(name, text)| ((*name).into(), container(block(text)))).collect();
     let mut pod = PodView {

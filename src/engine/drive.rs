@@ -145,14 +145,14 @@ struct Loop<'a, C, S> {
 /// a fresh pod list.
 pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
     by: &Operator<'_, C, S>,
-    intention: Intention<'_, E>,
+    request: Intention<'_, E>,
     listing: Listing,
     mut rollout: Rollout,
     journal: &mut Journal,
     hold: Hold,
     report: Report<'_>,
 ) -> Result<(RunResult, Hold), EngineError> {
-    let mut state = Loop::new(by, intention, listing, hold);
+    let mut state = Loop::new(by, request, listing, hold);
     loop {
         state.wait(journal).await;
         if let Some(stop) = state.stop.take() {
@@ -174,9 +174,9 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
         }
         let (command, answers) = (state.command.take(), std::mem::take(&mut state.answers));
         // While disconnected, changes and results stay queued.
-        let sees = state.silence().is_none();
-        let changed = if sees { state.sighting.take_changed() } else { None };
-        let (measured, kept) = if sees { (state.measured.take(), state.kept.take()) } else { (None, None) };
+        let connected = state.silence().is_none();
+        let changed = if connected { state.sighting.take_changed() } else { None };
+        let (measured, kept) = if connected { (state.measured.take(), state.kept.take()) } else { (None, None) };
         let (changed, startup) = (changed.as_ref(), state.startup.take());
         let begun = Instant::now();
         let outcome =
@@ -192,7 +192,7 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
             evicts.withdraw();
         }
         if conclusion.is_some()
-            && sees
+            && connected
             && let Some(displaced) = &mut state.displaced
         {
             let pods = displaced.count(by.cluster, &state.reference.namespace).await;
@@ -215,8 +215,8 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
 }
 
 impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
-    fn new<E>(by: &'a Operator<'a, C, S>, intention: Intention<'_, E>, listing: Listing, hold: Hold) -> Self {
-        let Intention { workload, read_at, first, commands, deadline, .. } = intention;
+    fn new<E>(by: &'a Operator<'a, C, S>, request: Intention<'_, E>, listing: Listing, hold: Hold) -> Self {
+        let Intention { workload, read_at, first, commands, deadline, .. } = request;
         let now = Instant::now();
         Self {
             by,
@@ -265,14 +265,14 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
             () = tokio::time::sleep_until(until) => {}
         }
         self.note_gap();
-        let rested = tokio::time::sleep_until(self.rest.until);
-        tokio::pin!(rested);
+        let debounced = tokio::time::sleep_until(self.rest.until);
+        tokio::pin!(debounced);
         loop {
             tokio::select! {
                 biased;
                 Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.note(input, journal),
                 Some(change) = self.pods.next() => self.note_change(change),
-                () = &mut rested => break,
+                () = &mut debounced => break,
                 () = std::future::ready(()), if self.has_enough_answers() => break,
             }
         }
@@ -314,14 +314,17 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
         if self.workload.begins(now) {
             let reference = self.reference.clone();
             // The shared cache may lag behind what this run has already observed.
-            let has_news = self.sighting.new_stranger || self.record_gone;
-            let growing = self.displaced.as_ref().filter(|displaced| !displaced.by.is_empty());
-            let growing = growing.map(|displaced| (displaced.by.clone(), displaced.since));
+            let bypass_cache = self.sighting.new_stranger || self.record_gone;
+            let resized = self.displaced.as_ref().filter(|displaced| !displaced.by.is_empty());
+            let resized = resized.map(|displaced| (displaced.by.clone(), displaced.since));
             self.inputs.push(
                 async move {
-                    let seen =
-                        if has_news { cluster.workload(&reference).await } else { cluster.glance(&reference).await };
-                    let displaced = match growing {
+                    let seen = if bypass_cache {
+                        cluster.workload(&reference).await
+                    } else {
+                        cluster.glance(&reference).await
+                    };
+                    let displaced = match resized {
                         Some((by, since)) => cluster.preempted(&reference.namespace, &by, since).await.ok(),
                         None => None,
                     };

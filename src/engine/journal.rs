@@ -51,7 +51,7 @@ impl Journal {
         store: &impl Store,
         entries: Vec<Entry>,
         at: Timestamp,
-        mut trouble: impl FnMut(&StoreError),
+        mut on_error: impl FnMut(&StoreError),
     ) -> Result<Appended, StoreError> {
         let append = Append::new(at, self.by.clone(), entries).on(&self.record);
         let starts_run = match append.entries.first() {
@@ -84,7 +84,7 @@ impl Journal {
                 Ok(None) => {}
                 // If the write succeeded, the retry returns a conflict.
                 Err(error @ StoreError::Unknown { .. }) => {
-                    trouble(&error);
+                    on_error(&error);
                     tokio::time::sleep(RETRY).await;
                 }
                 Err(error) => return Err(error),
@@ -96,10 +96,11 @@ impl Journal {
     /// because an older version would mistake the rewrite for a takeover. Not for incidental writes either, which
     /// cannot show the warning.
     fn cleans(&self, append: &Append) -> bool {
-        let is_note = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
-        let in_passing = |entry: &Entry| matches!(entry, Entry::Wish { .. } | Entry::Persisted { .. });
+        let is_bookkeeping = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
+        let is_incidental = |entry: &Entry| matches!(entry, Entry::Wish { .. } | Entry::Persisted { .. });
         let entries = &append.entries;
-        let may = !entries.iter().any(in_passing) && (self.record.active().is_none() || !entries.iter().all(is_note));
+        let may = !entries.iter().any(is_incidental)
+            && (self.record.active().is_none() || !entries.iter().all(is_bookkeeping));
         self.record.had_secrets && may
     }
 

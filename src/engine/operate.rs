@@ -124,22 +124,18 @@ const PERSISTS_FROM: u32 = 36;
 
 impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
     /// Runs until the run ends or this process must stop. Always releases the lease.
-    pub async fn operate<E>(
-        &self,
-        mut intention: Intention<'_, E>,
-        report: Report<'_>,
-    ) -> Result<RunResult, Failed<E>> {
-        let subject = Subject::of(&intention.workload);
+    pub async fn operate<E>(&self, mut request: Intention<'_, E>, report: Report<'_>) -> Result<RunResult, Failed<E>> {
+        let subject = Subject::of(&request.workload);
         // Without a record there is usually no lease; with one, the lease is usually released.
         let is_first = |stored: &Stored| stored.version == Version::Absent;
-        let guess = intention.known.as_ref().map(|known| if is_first(known) { Claim::New } else { Claim::Free });
+        let guess = request.known.as_ref().map(|known| if is_first(known) { Claim::New } else { Claim::Free });
         let hold = tokio::select! {
             biased;
-            failed = given_up(&mut intention.commands, intention.deadline) => return Err(failed),
-            hold = self.take_hold(&subject, guess, intention.supersede.as_ref(), &intention.decide, report) => hold?,
+            failed = given_up(&mut request.commands, request.deadline) => return Err(failed),
+            hold = self.take_hold(&subject, guess, request.supersede.as_ref(), &request.decide, report) => hold?,
         };
         let last = hold.clone();
-        let (outcome, hold) = match self.with_hold(subject, intention, hold, report).await {
+        let (outcome, hold) = match self.with_hold(subject, request, hold, report).await {
             Ok((result, hold)) => (Ok(result), hold),
             Err(failed) => (Err(failed), last),
         };
@@ -150,24 +146,24 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
     async fn with_hold<E>(
         &self,
         subject: Subject,
-        mut intention: Intention<'_, E>,
+        mut request: Intention<'_, E>,
         hold: Hold,
         report: Report<'_>,
     ) -> Result<(RunResult, Hold), Failed<E>> {
         let by = &self.holder.operator;
-        let journal = match intention.known.take() {
+        let journal = match request.known.take() {
             Some(stored) => Journal::known(subject.clone(), stored, by),
             None => Journal::open(self.store, subject.clone(), by).await?,
         };
-        let begun = match self.begin(journal, &mut intention, report).await? {
+        let begun = match self.begin(journal, &mut request, report).await? {
             None => {
                 let journal = Journal::open(self.store, subject.clone(), by).await?;
-                self.begin(journal, &mut intention, report).await?
+                self.begin(journal, &mut request, report).await?
             }
             begun => begun,
         };
         let (mut journal, resumed) = begun.ok_or(Failed::Overtaken { workload: subject.workload })?;
-        let Intention { workload, first, .. } = &mut intention;
+        let Intention { workload, first, .. } = &mut request;
         // The run may have ended while this process waited for the lease.
         let Some(run) = journal.record.active().cloned() else { return Err(Failed::NoRun) };
         let undoes = matches!(run.stage, Stage::RollingBack { keeps: false, .. })
@@ -184,7 +180,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         drop(plan);
         report(self.clock.now(), &Event::Started(Box::new(started)));
         let rollout = Rollout::new(workload.reference.clone(), run, self.server_minor).after_runs_of(&journal.record);
-        Ok(drive(self, intention, listing, rollout, &mut journal, hold, report).await?)
+        Ok(drive(self, request, listing, rollout, &mut journal, hold, report).await?)
     }
 
     /// Records the start or resume of the run. Returns the journal and whether the run was resumed, or `None` if the
@@ -192,16 +188,16 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
     async fn begin<E>(
         &self,
         mut journal: Journal,
-        intention: &mut Intention<'_, E>,
+        request: &mut Intention<'_, E>,
         report: Report<'_>,
     ) -> Result<Option<(Journal, bool)>, Failed<E>> {
-        let Intention { workload, decide, first, commands, deadline, .. } = intention;
+        let Intention { workload, decide, first, commands, deadline, .. } = request;
         let entries = decide(&journal.record, None).map_err(Failed::Declined)?;
-        let turns = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
-        let has_turned = entries.iter().any(turns);
-        let (mut guard, mut may_wait) = (None, false);
-        if has_turned {
-            may_wait = self.expect_sight(&journal).await?;
+        let changes_goal = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
+        let goal_changed = entries.iter().any(changes_goal);
+        let (mut guard, mut may_be_pending) = (None, false);
+        if goal_changed {
+            may_be_pending = self.expect_sight(&journal).await?;
             guard = tokio::select! {
                 biased;
                 guard = self.expect_alone(workload) => guard?,
@@ -232,7 +228,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
                 return Ok(None);
             }
         }
-        if may_wait || journal.record.has_to_clear(first.is_some()) {
+        if may_be_pending || journal.record.has_to_clear(first.is_some()) {
             self.clear_eligibility(&mut journal, report).await?;
         }
         if let Some(message) = journal.removed() {
@@ -248,14 +244,14 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         entries: Vec<Entry>,
         report: Report<'_>,
     ) -> Result<Appended, StoreError> {
-        let (now, mut told) = (self.clock.now(), false);
-        let mut say = |error: &StoreError| {
-            if !std::mem::replace(&mut told, true) {
+        let (now, mut reported) = (self.clock.now(), false);
+        let mut report_outage = |error: &StoreError| {
+            if !std::mem::replace(&mut reported, true) {
                 report(now, &Event::Waiting { on: Some(server(error, now)) });
             }
         };
-        let written = journal.append(self.store, entries, now, &mut say).await;
-        if told {
+        let written = journal.append(self.store, entries, now, &mut report_outage).await;
+        if reported {
             report(self.clock.now(), &Event::Waiting { on: None });
         }
         written
@@ -361,12 +357,12 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
         decide: &Decide<'_, E>,
         report: Report<'_>,
     ) -> Result<Hold, Failed<E>> {
-        let mut asked = Instant::now();
+        let mut requested_at = Instant::now();
         // Request it up front: a live holder stops sooner, and a dead one is unaffected.
         if let Some(revision) = supersede {
             self.wish(subject, revision, decide, report).await?;
         }
-        let mut told = None::<WaitReason>;
+        let mut reported = None::<WaitReason>;
         loop {
             let waiting = |on: Waits<'_>| {
                 let now = self.clock.now();
@@ -379,14 +375,14 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
                     }
                 };
                 // Report each reason once; the reporter counts down by itself.
-                if told.as_ref() != Some(&on.reason) {
-                    told = Some(on.reason.clone());
+                if reported.as_ref() != Some(&on.reason) {
+                    reported = Some(on.reason.clone());
                     report(now, &Event::Waiting { on: Some(on) });
                 }
             };
             match acquire(self.store, subject, self.holder, guess.take(), waiting).await {
                 Ok(hold) => {
-                    if told.is_some() {
+                    if reported.is_some() {
                         report(self.clock.now(), &Event::Waiting { on: None });
                     }
                     return Ok(hold);
@@ -396,8 +392,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Operator<'_, C, S> {
                     // Another requester won the lease and cleared all supersede requests, including ours.
                     if self.store.read(subject).await?.record.wish.is_none() {
                         self.wish(subject, revision, decide, report).await?;
-                        asked = Instant::now();
-                    } else if asked.elapsed() >= SUPERSEDE_PATIENCE {
+                        requested_at = Instant::now();
+                    } else if requested_at.elapsed() >= SUPERSEDE_PATIENCE {
                         return Err(Failed::Hold(error));
                     }
                 }

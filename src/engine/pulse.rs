@@ -88,8 +88,9 @@ impl Pulse {
 /// Sends one probe.
 pub(super) async fn ask_for_life(store: &impl Store, subject: &Subject) -> Result<(), StoreError> {
     let answer = tokio::time::timeout(GIVE_UP, store.sign_of_life(subject)).await;
-    let nothing = |_| StoreError::Unknown { operation: "cannot read the lease".to_owned(), reason: SILENT.to_owned() };
-    answer.map_err(nothing)?
+    let timed_out =
+        |_| StoreError::Unknown { operation: "cannot read the lease".to_owned(), reason: SILENT.to_owned() };
+    answer.map_err(timed_out)?
 }
 
 /// Appends entries. The loop is blocked meanwhile, so an outage is reported from here, once.
@@ -98,20 +99,20 @@ pub(super) async fn append_telling(
     store: &impl Store,
     entries: Vec<Entry>,
     now: Timestamp,
-    tell: impl FnMut(WaitingOn),
+    report: impl FnMut(WaitingOn),
 ) -> Result<Appended, StoreError> {
-    let tell = RefCell::new(Some(tell));
-    let say = |message: String| {
-        if let Some(mut tell) = tell.borrow_mut().take() {
-            tell(WaitingOn { reason: WaitReason::Cluster { message }, since: now, until: None });
+    let report = RefCell::new(Some(report));
+    let report_once = |message: String| {
+        if let Some(mut report) = report.borrow_mut().take() {
+            report(WaitingOn { reason: WaitReason::Cluster { message }, since: now, until: None });
         }
     };
     let append = async {
         loop {
-            match journal.append(store, entries.clone(), now, |error| say(error.to_string())).await {
+            match journal.append(store, entries.clone(), now, |error| report_once(error.to_string())).await {
                 // An active run waits out a webhook timeout like an API server outage.
                 Err(error @ StoreError::WebhookSilent { .. }) => {
-                    say(error.to_string());
+                    report_once(error.to_string());
                     tokio::time::sleep(RETRY).await;
                 }
                 appended => return appended,
@@ -122,7 +123,7 @@ pub(super) async fn append_telling(
     tokio::select! {
         biased;
         appended = &mut append => return appended,
-        () = tokio::time::sleep(PATIENCE) => say(SILENT.to_owned()),
+        () = tokio::time::sleep(PATIENCE) => report_once(SILENT.to_owned()),
     }
     append.await
 }

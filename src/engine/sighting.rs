@@ -92,8 +92,9 @@ impl Sighting {
         match map.get(&pod.uid) {
             Some(known) if pod.is_older_than(known) => {}
             known => {
-                let fell = owned && known.is_some_and(PodView::is_ready) && (pod.terminating || !pod.is_ready());
-                self.fallen += usize::from(fell);
+                let became_unready =
+                    owned && known.is_some_and(PodView::is_ready) && (pod.terminating || !pod.is_ready());
+                self.fallen += usize::from(became_unready);
                 self.new_stranger |= known.is_none() && !owned;
                 map.insert(pod.uid.clone(), pod);
             }

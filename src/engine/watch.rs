@@ -58,8 +58,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Reader<'_, C, S> {
         let (kept, pods) = tokio::join!(self.kept(&subject, None), self.cluster.pods(workload));
         let (kept, pods) = (kept?, pods?.pods);
         let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
-        let sighting = WorkloadSighting::Present(Box::new(workload.clone()));
-        Ok(self.picture(&workload.reference, kept, &pods, &sighting, None, &BTreeMap::new()))
+        let observed = WorkloadSighting::Present(Box::new(workload.clone()));
+        Ok(self.picture(&workload.reference, kept, &pods, &observed, None, &BTreeMap::new()))
     }
 
     /// The status of a deleted workload whose record has not been garbage-collected yet.
@@ -70,18 +70,18 @@ impl<C: Cluster + Sync, S: Store + Sync> Reader<'_, C, S> {
         };
         let Stored { record, version } = stored?;
         let kept = Kept { record: Arc::new(record), version, operator: Operator::Nobody };
-        let sighting = WorkloadSighting::Gone("the workload was deleted".to_owned());
-        Ok(Some(self.picture(reference, kept, &BTreeMap::new(), &sighting, None, &BTreeMap::new())))
+        let observed = WorkloadSighting::Gone("the workload was deleted".to_owned());
+        Ok(Some(self.picture(reference, kept, &BTreeMap::new(), &observed, None, &BTreeMap::new())))
     }
 
     /// Calls `show` with a new snapshot after every change, until it breaks.
     pub async fn watch(&self, workload: WorkloadView, show: Show<'_>) -> Result<(), EngineError> {
         let (reference, subject) = (workload.reference.clone(), Subject::of(&workload));
         let mut changes = self.cluster.watch(&workload, None);
-        let mut sighting = Sighting::new(workload);
+        let mut cache = Sighting::new(workload);
         let mut kept = self.kept(&subject, None).await?;
         // An outage of record reads. The pod watch tracks its own.
-        let mut unread = None;
+        let mut record_outage = None;
         let mut ready_since = BTreeMap::new();
         let (mut record_due, mut workload_due) = (Instant::now() + RECORD_EVERY, Instant::now() + WORKLOAD_EVERY);
         loop {
@@ -89,42 +89,42 @@ impl<C: Cluster + Sync, S: Store + Sync> Reader<'_, C, S> {
                 biased;
                 () = sleep_until(record_due) => {
                     match self.kept(&subject, Some(&kept)).await {
-                        Ok(read) => (kept, unread) = (read, None),
+                        Ok(read) => (kept, record_outage) = (read, None),
                         Err(StoreError::Unknown { operation, reason }) => {
-                            unread = unread.or_else(|| Some((self.clock.now(), format!("{operation}: {reason}"))));
+                            record_outage = record_outage.or_else(|| Some((self.clock.now(), format!("{operation}: {reason}"))));
                         }
                         Err(error) => return Err(error.into()),
                     }
                     record_due = Instant::now() + RECORD_EVERY;
                 }
                 Some(change) = changes.next() => {
-                    sighting.note(change, self.clock.now());
+                    cache.note(change, self.clock.now());
                     let until = Instant::now() + GATHER;
                     while let Ok(Some(change)) = timeout_at(until, changes.next()).await {
-                        sighting.note(change, self.clock.now());
+                        cache.note(change, self.clock.now());
                     }
                 }
             }
             while let Some(Some(change)) = changes.next().now_or_never() {
-                sighting.note(change, self.clock.now());
+                cache.note(change, self.clock.now());
             }
-            if let Some(reason) = sighting.refused.take() {
+            if let Some(reason) = cache.refused.take() {
                 return Err(ClusterError::Forbidden { operation: "cannot watch pods".to_owned(), reason }.into());
             }
-            if Instant::now() >= workload_due || sighting.new_stranger {
+            if Instant::now() >= workload_due || cache.new_stranger {
                 if let Ok(seen) = self.cluster.workload(&reference).await {
-                    sighting.see_workload(seen);
+                    cache.see_workload(seen);
                 }
                 workload_due = Instant::now() + WORKLOAD_EVERY;
             }
-            if !sighting.listed {
+            if !cache.listed {
                 continue;
             }
             let (pods, seen, blind) =
-                (&sighting.pods, &sighting.workload, sighting.blind.clone().or_else(|| unread.clone()));
+                (&cache.pods, &cache.workload, cache.blind.clone().or_else(|| record_outage.clone()));
             let picture = self.picture(&reference, kept.clone(), pods, seen, blind, &ready_since);
             ready_since = picture.survey.as_ref().map(|survey| survey.ready_since.clone()).unwrap_or_default();
-            let workload = sighting.known_workload();
+            let workload = cache.known_workload();
             if show(&picture, self.clock.now(), workload.as_ref()).is_break() {
                 return Ok(());
             }

@@ -40,13 +40,13 @@ const fn with(workload: Column, reason: Column) -> [Column; 12] {
 /// A row for each run, newest last.
 pub fn table(chapters: &[Chapter], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(COLUMNS, wide);
-    filled(table, chapters.iter().map(|chapter| ("-".to_owned(), chapter)), wide, columns, now)
+    filled(table, chapters.iter().map(|entry| ("-".to_owned(), entry)), wide, columns, now)
 }
 
 /// The runs of several workloads, in the given order.
 pub fn table_of_all(all: &[(WorkloadRef, Chapter)], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(ALL_COLUMNS, wide);
-    filled(table, all.iter().map(|(workload, chapter)| (workload.to_string(), chapter)), wide, columns, now)
+    filled(table, all.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
 }
 
 fn filled<'a>(
@@ -56,21 +56,21 @@ fn filled<'a>(
     columns: usize,
     now: Timestamp,
 ) -> String {
-    for (workload, chapter) in all {
-        let RunSummary { started, at, by, before, .. } = &chapter.summary;
+    for (workload, entry) in all {
+        let RunSummary { started, at, by, before, .. } = &entry.summary;
         table.row([
             workload,
             started.run.to_string(),
             started.revision.to_string(),
-            if wide { chapter.state } else { wording::outcome_word(chapter) }.to_owned(),
+            if wide { entry.state } else { wording::outcome_word(entry) }.to_owned(),
             change::cell(&started.target, before),
-            chapter.pods().to_string(),
+            entry.pods().to_string(),
             if wide { text::time(*at) } else { format!("{} ago", text::age_at(*at, now)) },
-            text::age(chapter.duration(now)),
+            text::age(entry.duration(now)),
             by.clone(),
             started.reason.clone().unwrap_or_default(),
             started.origin.clone(),
-            chapter.cause().map(ToString::to_string).unwrap_or_default(),
+            entry.cause().map(ToString::to_string).unwrap_or_default(),
         ]);
     }
     table
@@ -79,16 +79,16 @@ fn filled<'a>(
 }
 
 /// The details of one run.
-pub fn detail(workload: &WorkloadRef, chapter: &Chapter, record: &Record, columns: usize, now: Timestamp) -> String {
-    let RunSummary { started, at, by, takeovers, not_restored, steps, before, .. } = &chapter.summary;
+pub fn detail(workload: &WorkloadRef, entry: &Chapter, record: &Record, columns: usize, now: Timestamp) -> String {
+    let RunSummary { started, at, by, takeovers, not_restored, steps, before, .. } = &entry.summary;
     let mut page = Page::new(columns);
     page.field("namespace", &text::clean(&workload.namespace));
     page.field("workload", &text::clean(&workload.to_string()));
     page.field("run", &started.run.to_string());
     page.field("revision", started.revision.full());
-    let proven = if chapter.was_proven() { ", after every step had passed" } else { "" };
-    page.field("outcome", &format!("{}{proven}", wording::outcome_word(chapter)));
-    if let Some(cause) = chapter.cause() {
+    let validated = if entry.was_proven() { ", after every step had passed" } else { "" };
+    page.field("outcome", &format!("{}{validated}", wording::outcome_word(entry)));
+    if let Some(cause) = entry.cause() {
         page.field("cause", &text::clean(&cause.to_string()));
     }
     if !not_restored.is_empty() {
@@ -103,10 +103,10 @@ pub fn detail(workload: &WorkloadRef, chapter: &Chapter, record: &Record, column
     page.field("reason", &started.reason.as_deref().map_or("none given".into(), text::clean));
     page.field("origin", &text::clean(&started.origin));
     page.field("started", &text::time(*at));
-    let duration = text::age(chapter.duration(now));
+    let duration = text::age(entry.duration(now));
     page.field(
         "ended",
-        &chapter.ended.map_or("not yet".to_owned(), |at| format!("{}, after {duration}", text::time(at))),
+        &entry.ended.map_or("not yet".to_owned(), |at| format!("{}, after {duration}", text::time(at))),
     );
     page.fields("supersedes", &started.supersedes.map(|run| format!("run {run}")).into_iter().collect::<Vec<_>>());
     page.field("program", &text::clean(&started.program));
@@ -123,7 +123,7 @@ pub fn detail(workload: &WorkloadRef, chapter: &Chapter, record: &Record, column
     }
     page.gap();
     for (i, step) in steps.iter().enumerate() {
-        page.field(if i == 0 { "took" } else { "" }, &step_words(chapter, step));
+        page.field(if i == 0 { "took" } else { "" }, &step_words(entry, step));
     }
     let samples = samples_view::lines(started, steps);
     if !samples.is_empty() {
@@ -146,8 +146,8 @@ fn denied_words(denial: Option<&Denial>, run: u32) -> String {
 }
 
 /// `10%: 2 pods at 10:00:00Z, at target after 12s, passed after 72s`.
-fn step_words(chapter: &Chapter, step: &StepRecord) -> String {
-    let shares = chapter.summary.started.policy.steps.shares();
+fn step_words(entry: &Chapter, step: &StepRecord) -> String {
+    let shares = entry.summary.started.policy.steps.shares();
     let share = shares.get(step.step).map_or_else(|| step.step.to_string(), ToString::to_string);
     let mut out = format!("{share}: {} at {}", text::plural(step.pods, "pod"), step.started.strftime("%H:%M:%SZ"));
     for (word, at) in [("at target", step.at_target), ("passed", step.passed)] {
@@ -166,7 +166,7 @@ pub fn json(context: Option<&str>, workload: &WorkloadRef, chapters: &[Chapter],
         "kind": "History",
         "context": context,
         "workload": workload,
-        "runs": chapters.iter().map(|chapter| chapter_json(chapter, record)).collect::<Vec<_>>(),
+        "runs": chapters.iter().map(|entry| chapter_json(entry, record)).collect::<Vec<_>>(),
         "denied": record.folded.denied.keys().collect::<Vec<_>>(),
     })
 }
@@ -177,24 +177,24 @@ pub fn json_of_all(
     all: &[(WorkloadRef, Chapter)],
     records: &BTreeMap<WorkloadRef, Record>,
 ) -> Value {
-    let items = all.iter().filter_map(|(workload, chapter)| {
-        let mut item = chapter_json(chapter, records.get(workload)?);
+    let items = all.iter().filter_map(|(workload, entry)| {
+        let mut item = chapter_json(entry, records.get(workload)?);
         item["workload"] = json!(workload);
         Some(item)
     });
     json!({"kind": "HistoryList", "context": context, "items": items.collect::<Vec<_>>()})
 }
 
-fn chapter_json(chapter: &Chapter, record: &Record) -> Value {
-    let RunSummary { started, at, by, takeovers, not_restored, steps, before, ending, .. } = &chapter.summary;
+fn chapter_json(entry: &Chapter, record: &Record) -> Value {
+    let RunSummary { started, at, by, takeovers, not_restored, steps, before, ending, .. } = &entry.summary;
     let before = before.iter().map(|(values, pods)| json!({"values": values, "pods": pods}));
     json!({
         "run": started.run,
         "revision": started.revision,
-        "state": chapter.state,
-        "ending": chapter.ended.map(|_| ending),
+        "state": entry.state,
+        "ending": entry.ended.map(|_| ending),
         "startedAt": at,
-        "endedAt": chapter.ended,
+        "endedAt": entry.ended,
         "by": by,
         "takeovers": takeovers,
         "reason": started.reason,
@@ -203,7 +203,7 @@ fn chapter_json(chapter: &Chapter, record: &Record) -> Value {
         "program": started.program,
         "policy": started.policy,
         "eligible": started.eligible,
-        "pods": chapter.pods(),
+        "pods": entry.pods(),
         "before": before.collect::<Vec<_>>(),
         "target": started.target,
         "steps": steps,

@@ -9,25 +9,25 @@ use crate::core::rollout::outcome::Ending;
 use crate::render::pictures::{self, Scribe};
 
 fn story() -> Scribe {
-    let (mut scribe, pods) = (Scribe::new(), pictures::pods(11));
-    pictures::failed(&mut scribe, &pods[..2]);
-    scribe.pass(7200);
-    scribe.start('3', pictures::TWO, 11, Some("the nightly numbers, as agreed with the shop team in the meeting"));
+    let (mut builder, pods) = (Scribe::new(), pictures::pods(11));
+    pictures::failed(&mut builder, &pods[..2]);
+    builder.pass(7200);
+    builder.start('3', pictures::TWO, 11, Some("the nightly numbers, as agreed with the shop team in the meeting"));
     for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
-        scribe.step(step, &pods[from..to], to);
+        builder.step(step, &pods[from..to], to);
     }
-    scribe.end(Ending::ValidatedWithoutPersistence, &[]);
-    scribe.pass(86_400);
-    scribe.start('7', pictures::ONE, 11, None);
-    scribe.take(0, &pods[..2]);
+    builder.end(Ending::ValidatedWithoutPersistence, &[]);
+    builder.pass(86_400);
+    builder.start('7', pictures::ONE, 11, None);
+    builder.take(0, &pods[..2]);
     let cause = Cause::NotReady { pod: pods[0].name.clone(), waited: std::time::Duration::from_mins(5) };
-    scribe.pass(400);
-    scribe.write(vec![crate::core::journal::Entry::RollbackStarted { cause: cause.clone(), keeps: false }]);
-    scribe.end(Ending::RollbackIncomplete { cause }, &["payments-7d4b9c6f5-zbqdb"]);
-    scribe.pass(100);
-    scribe.start('9', pictures::ONE, 11, None);
-    scribe.step(0, &pods[..2], 2);
-    scribe
+    builder.pass(400);
+    builder.write(vec![crate::core::journal::Entry::RollbackStarted { cause: cause.clone(), keeps: false }]);
+    builder.end(Ending::RollbackIncomplete { cause }, &["payments-7d4b9c6f5-zbqdb"]);
+    builder.pass(100);
+    builder.start('9', pictures::ONE, 11, None);
+    builder.step(0, &pods[..2], 2);
+    builder
 }
 
 #[rstest]
@@ -35,9 +35,9 @@ fn story() -> Scribe {
 #[case("140", false, 140)]
 #[case("wide", true, 80)]
 fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
-    let scribe = story();
-    let now = pictures::at(scribe.now);
-    let text = table(&chapters(&scribe.record, &pictures::held(), now), wide, columns, now);
+    let builder = story();
+    let now = pictures::at(builder.now);
+    let text = table(&chapters(&builder.record, &pictures::held(), now), wide, columns, now);
     if !wide {
         pictures::assert_fits(&text, columns);
     }
@@ -46,9 +46,9 @@ fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
 
 #[test]
 fn the_runs_of_a_namespace_name_their_workload() {
-    let scribe = story();
-    let now = pictures::at(scribe.now);
-    let chapters = chapters(&scribe.record, &pictures::held(), now);
+    let builder = story();
+    let now = pictures::at(builder.now);
+    let chapters = chapters(&builder.record, &pictures::held(), now);
     let all = chapters.into_iter().rev().map(|chapter| (pictures::reference(), chapter)).collect::<Vec<_>>();
     let text = table_of_all(&all, false, 80, now);
     pictures::assert_fits(&text, 80);
@@ -61,29 +61,29 @@ fn the_runs_of_a_namespace_name_their_workload() {
 #[case("incomplete", 2)]
 #[case("going_on", 3)]
 fn details(#[case] name: &str, #[case] at: usize) {
-    let scribe = story();
-    let now = pictures::at(scribe.now);
-    let chapters = chapters(&scribe.record, &pictures::held(), now);
-    let text = detail(&pictures::reference(), &chapters[at], &scribe.record, 80, now);
+    let builder = story();
+    let now = pictures::at(builder.now);
+    let chapters = chapters(&builder.record, &pictures::held(), now);
+    let text = detail(&pictures::reference(), &chapters[at], &builder.record, 80, now);
     pictures::assert_fits(&text, 80);
     insta::assert_snapshot!(format!("history_run_{name}"), text);
 }
 
 #[test]
 fn every_takeover_is_listed() {
-    let mut scribe = story();
+    let mut builder = story();
     for by in ["ana@laptop", "bob@desk", "bob@desk", "ana@laptop"] {
-        scribe.pass(60);
-        scribe.write_as(by, vec![crate::core::journal::Entry::Resumed]);
+        builder.pass(60);
+        builder.write_as(by, vec![crate::core::journal::Entry::Resumed]);
     }
-    scribe.end(Ending::ValidatedWithoutPersistence, &[]);
-    scribe.pass(60);
+    builder.end(Ending::ValidatedWithoutPersistence, &[]);
+    builder.pass(60);
     let cause = Cause::Asked { by: "root@vm".into() };
-    scribe.write_as("root@vm", vec![crate::core::journal::Entry::RollbackStarted { cause, keeps: false }]);
-    let now = pictures::at(scribe.now);
-    let chapters = chapters(&scribe.record, &pictures::held(), now);
-    let text = detail(&pictures::reference(), &chapters[3], &scribe.record, 80, now);
-    let at = |back: u64| text::time(pictures::at(scribe.now - back));
+    builder.write_as("root@vm", vec![crate::core::journal::Entry::RollbackStarted { cause, keeps: false }]);
+    let now = pictures::at(builder.now);
+    let chapters = chapters(&builder.record, &pictures::held(), now);
+    let text = detail(&pictures::reference(), &chapters[3], &builder.record, 80, now);
+    let at = |back: u64| text::time(pictures::at(builder.now - back));
     let names = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)].map(|(by, back)| format!("{by}, {}", at(back)));
     let lines = text.lines().skip_while(|line| !line.starts_with("taken over")).take(4).collect::<Vec<_>>();
     for (line, name) in lines.iter().zip(&names) {
@@ -94,19 +94,19 @@ fn every_takeover_is_listed() {
 
 #[test]
 fn the_deny_list() {
-    let scribe = story();
-    let text = denied_table(&scribe.record, false, 80, pictures::at(scribe.now));
+    let builder = story();
+    let text = denied_table(&builder.record, false, 80, pictures::at(builder.now));
     pictures::assert_fits(&text, 80);
     insta::assert_snapshot!("denied_80", text);
-    let json = denied_json(&pictures::reference(), &scribe.record);
+    let json = denied_json(&pictures::reference(), &builder.record);
     assert_eq!(json["items"][0]["cause"]["reason"], "Infeasible");
 }
 
 #[test]
 fn an_active_run_has_no_ending_in_json() {
-    let scribe = story();
-    let now = pictures::at(scribe.now);
-    let json = json(None, &pictures::reference(), &chapters(&scribe.record, &pictures::held(), now), &scribe.record);
+    let builder = story();
+    let now = pictures::at(builder.now);
+    let json = json(None, &pictures::reference(), &chapters(&builder.record, &pictures::held(), now), &builder.record);
     let runs = json["runs"].as_array().unwrap();
     assert_eq!(runs.len(), 4);
     assert_eq!(runs[0]["denied"], true);

@@ -203,18 +203,18 @@ fn endings(bad: &str) -> Vec<Conclusion> {
 fn poisoned(bad: &str) -> Vec<Story> {
     let mut all = vec![stories::healthy(), stories::deferred(), stories::rolled_back(), stories::many(40)];
     for conclusion in endings(bad) {
-        let mut story = Story::begin(2, "100%");
-        story.good_step(0);
-        story.result(conclusion, 7, &["kubectl kapr resume"]);
-        all.push(story);
+        let mut script = Story::begin(2, "100%");
+        script.good_step(0);
+        script.result(conclusion, 7, &["kubectl kapr resume"]);
+        all.push(script);
     }
-    for story in &mut all {
-        story.events.iter_mut().for_each(|(_, event)| poison_event(event, bad));
+    for script in &mut all {
+        script.events.iter_mut().for_each(|(_, event)| poison_event(event, bad));
     }
     all
 }
 
-fn told(story: &Story, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
+fn told(script: &Story, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
     let (stdout, stderr) = (Paper::default(), Paper::default());
     let streams = Streams {
         stdout: Box::new(stdout.clone()),
@@ -223,7 +223,7 @@ fn told(story: &Story, progress: Progress, output: OutputFlag, color: bool) -> (
         watching: false,
     };
     let mode = Mode { progress, output, color_stdout: color, color_stderr: color };
-    stories::tell(story, &mut *reporter(mode, streams));
+    stories::tell(script, &mut *reporter(mode, streams));
     (stdout.text(), stderr.text())
 }
 
@@ -273,8 +273,8 @@ fn poison_pods(pods: &mut [PodView], bad: &str) {
 }
 
 /// The output of the read-only commands for a record and its pods.
-fn pages(scribe: &Scribe, mut pods: Vec<PodView>, bad: &str, now: Timestamp) -> Vec<(&'static str, String)> {
-    let appends = scribe.written.iter().map(|append| poison_append(append, bad));
+fn pages(builder: &Scribe, mut pods: Vec<PodView>, bad: &str, now: Timestamp) -> Vec<(&'static str, String)> {
+    let appends = builder.written.iter().map(|append| poison_append(append, bad));
     let record = Record::fold(Folded::default(), appends).unwrap();
     poison_pods(&mut pods, bad);
     let operator = Operator::Held { identity: format!("{bad}:1:2"), since: Some(now), renewed: None, silent: None };
@@ -358,9 +358,9 @@ proptest! {
         changes in proptest::collection::vec((any::<prop::sample::Index>(), absurd()), 1..12),
         late in any::<bool>(),
     ) {
-        let (mut scribe, pods) = pictures::deferred(5, pictures::ONE);
+        let (mut builder, pods) = pictures::deferred(5, pictures::ONE);
         for (at, put) in changes {
-            let mut value = serde_json::to_value(&scribe.written).unwrap();
+            let mut value = serde_json::to_value(&builder.written).unwrap();
             let mut found = Vec::new();
             every_path(&value, "", &mut found);
             *value.pointer_mut(&found[at.index(found.len())]).unwrap() = put;
@@ -368,35 +368,35 @@ proptest! {
             if let Ok(written) = serde_json::from_value::<Vec<Append>>(value)
                 && Record::fold(Folded::default(), written.clone()).is_ok()
             {
-                scribe.written = written;
+                builder.written = written;
             }
         }
-        let now = if late { Timestamp::MAX } else { pictures::at(scribe.now) };
-        pages(&scribe, pods, "web", now);
+        let now = if late { Timestamp::MAX } else { pictures::at(builder.now) };
+        pages(&builder, pods, "web", now);
     }
 
     #[test]
     fn reporters_escape_untrusted_text(bad in hostile()) {
-        for story in poisoned(&bad) {
-            let (summary, plain) = told(&story, Progress::Plain, OutputFlag::Text, false);
+        for script in poisoned(&bad) {
+            let (summary, plain) = told(&script, Progress::Plain, OutputFlag::Text, false);
             check_plain("summary", &summary);
             check_plain("plain", &plain);
             check("plain", &plain, |line| line.starts_with("2026-03-01T1"));
-            let (json, lines) = told(&story, Progress::Json, OutputFlag::Json, false);
+            let (json, lines) = told(&script, Progress::Json, OutputFlag::Json, false);
             for text in [json, lines] {
                 check_plain("json", &text);
                 prop_assert!(text.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
             }
-            let (_, live) = told(&story, Progress::Live, OutputFlag::Text, true);
+            let (_, live) = told(&script, Progress::Live, OutputFlag::Text, true);
             check("live", &live, |_| true);
         }
     }
 
     #[test]
     fn pages_escape_untrusted_text(bad in hostile()) {
-        let (scribe, pods) = pictures::deferred(11, pictures::ONE);
-        let now = pictures::at(scribe.now);
-        for (what, page) in pages(&scribe, pods, &bad, now) {
+        let (builder, pods) = pictures::deferred(11, pictures::ONE);
+        let now = pictures::at(builder.now);
+        for (what, page) in pages(&builder, pods, &bad, now) {
             check_plain(what, &page);
         }
     }

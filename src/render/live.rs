@@ -220,8 +220,8 @@ mod tests {
             self.terminal.screen_mut().set_size(rows, columns);
         }
 
-        fn tell(&mut self, story: &Story) {
-            for (at, event) in &story.events {
+        fn tell(&mut self, script: &Story) {
+            for (at, event) in &script.events {
                 self.live.event(*at, event);
             }
         }
@@ -236,50 +236,50 @@ mod tests {
     }
 
     fn unfinished() -> Story {
-        let mut story = stories::deferred();
-        story.events.pop();
-        story
+        let mut script = stories::deferred();
+        script.events.pop();
+        script
     }
 
     #[test]
     fn the_first_event_is_drawn_at_once_and_the_rest_in_place() {
-        let story = unfinished();
-        let mut desk = Desk::new(80, 24);
-        desk.live.event(story.events[0].0, &story.events[0].1);
-        assert!(desk.screen().starts_with("░░░"), "{}", desk.screen());
-        desk.tell(&story);
-        desk.live.tick(story.now());
-        let screen = desk.screen();
+        let script = unfinished();
+        let mut term = Desk::new(80, 24);
+        term.live.event(script.events[0].0, &script.events[0].1);
+        assert!(term.screen().starts_with("░░░"), "{}", term.screen());
+        term.tell(&script);
+        term.live.tick(script.now());
+        let screen = term.screen();
         assert_eq!(screen.matches("deployment/payments").count(), 1, "{screen}");
         assert!(screen.contains("waiting 95s for node capacity"), "{screen}");
-        assert!(desk.terminal.screen().hide_cursor());
+        assert!(term.terminal.screen().hide_cursor());
     }
 
     #[test]
     fn the_lease_holder_is_shown_before_the_run_starts() {
-        let (mut desk, begun) = (Desk::new(80, 24), Timestamp::UNIX_EPOCH);
+        let (mut term, begun) = (Desk::new(80, 24), Timestamp::UNIX_EPOCH);
         let after = |seconds| begun + SignedDuration::from_secs(seconds);
-        desk.live.event(begun, &stories::held_by("ann@laptop (pid 7)", begun));
+        term.live.event(begun, &stories::held_by("ann@laptop (pid 7)", begun));
         let held = "◷ deployment/payments is held by ann@laptop (pid 7); waiting for its lease to\n  expire";
-        assert!(desk.screen().starts_with(&format!("{held} (at most 60s more)")), "{}", desk.screen());
-        desk.live.tick(after(50));
-        assert!(desk.screen().starts_with(&format!("{held} (at most 10s more)")), "{}", desk.screen());
-        desk.live.event(after(60), &Event::Waiting { on: None });
-        desk.live.event(after(61), &unfinished().events[0].1);
-        assert!(desk.screen().starts_with("░░░"), "{}", desk.screen());
-        assert!(!desk.screen().contains("is held by"), "{}", desk.screen());
+        assert!(term.screen().starts_with(&format!("{held} (at most 60s more)")), "{}", term.screen());
+        term.live.tick(after(50));
+        assert!(term.screen().starts_with(&format!("{held} (at most 10s more)")), "{}", term.screen());
+        term.live.event(after(60), &Event::Waiting { on: None });
+        term.live.event(after(61), &unfinished().events[0].1);
+        assert!(term.screen().starts_with("░░░"), "{}", term.screen());
+        assert!(!term.screen().contains("is held by"), "{}", term.screen());
     }
 
     #[test]
     fn a_resized_terminal_is_redrawn() {
-        let story = unfinished();
-        let mut desk = Desk::new(140, 40);
-        desk.tell(&story);
-        desk.screen();
+        let script = unfinished();
+        let mut term = Desk::new(140, 40);
+        term.tell(&script);
+        term.screen();
         for (i, (columns, rows)) in [(60, 20), (100, 10), (80, 24)].into_iter().enumerate() {
-            desk.resize(columns, rows);
-            desk.live.tick(story.now() + SignedDuration::from_secs(2 * i64::try_from(i).unwrap()));
-            let screen = desk.screen();
+            term.resize(columns, rows);
+            term.live.tick(script.now() + SignedDuration::from_secs(2 * i64::try_from(i).unwrap()));
+            let screen = term.screen();
             assert_eq!(screen.matches("deployment/payments").count(), 1, "{screen}");
             assert_eq!(screen.matches("2/11 pods · step 2/4").count(), 1, "{screen}");
         }
@@ -287,59 +287,59 @@ mod tests {
 
     #[test]
     fn a_window_that_is_too_small_for_the_old_block_is_cleared() {
-        let mut desk = Desk::new(80, 24);
-        let story = unfinished();
-        desk.tell(&story);
-        desk.screen();
+        let mut term = Desk::new(80, 24);
+        let script = unfinished();
+        term.tell(&script);
+        term.screen();
         // Emulate a terminal that keeps the last lines, moving the top of the block and the cursor.
-        desk.resize(80, 10);
-        desk.terminal.process(b"\x1b[5;9H");
-        desk.live.tick(story.now());
-        let screen = desk.screen();
+        term.resize(80, 10);
+        term.terminal.process(b"\x1b[5;9H");
+        term.live.tick(script.now());
+        let screen = term.screen();
         assert!(screen.starts_with("███░"), "{screen}");
         assert_eq!(screen.matches("deployment/payments").count(), 1, "{screen}");
     }
 
     #[test]
     fn a_line_from_elsewhere_stays_above() {
-        let story = unfinished();
-        let mut desk = Desk::new(80, 24);
-        desk.tell(&story);
-        desk.screen();
-        desk.terminal.process(b"warning from elsewhere\x1b[K\r\n");
-        desk.live.tick(story.now());
-        let screen = desk.screen();
+        let script = unfinished();
+        let mut term = Desk::new(80, 24);
+        term.tell(&script);
+        term.screen();
+        term.terminal.process(b"warning from elsewhere\x1b[K\r\n");
+        term.live.tick(script.now());
+        let screen = term.screen();
         assert!(screen.starts_with("warning from elsewhere\n███░"), "{screen}");
         assert_eq!(screen.matches("deployment/payments").count(), 1, "{screen}");
     }
 
     #[test]
     fn the_result_clears_the_view_and_restores_the_cursor() {
-        let mut desk = Desk::new(80, 24);
-        desk.tell(&stories::deferred());
-        desk.live.finish().unwrap();
-        let left = desk.screen();
+        let mut term = Desk::new(80, 24);
+        term.tell(&stories::deferred());
+        term.live.finish().unwrap();
+        let left = term.screen();
         assert!(left.starts_with("Warning: 1 pod is not eligible"), "warnings must remain: {left}");
         assert!(!left.contains("deployment/payments"), "{left}");
-        assert!(!desk.terminal.screen().hide_cursor());
+        assert!(!term.terminal.screen().hide_cursor());
     }
 
     #[test]
     fn dropping_the_view_restores_the_cursor() {
-        let mut desk = Desk::new(80, 24);
-        desk.tell(&unfinished());
-        desk.live = Live::new(Sink::new(Box::new(Paper::default())), Box::new(|| None), false);
-        assert_eq!(desk.screen().trim(), "");
-        assert!(!desk.terminal.screen().hide_cursor());
+        let mut term = Desk::new(80, 24);
+        term.tell(&unfinished());
+        term.live = Live::new(Sink::new(Box::new(Paper::default())), Box::new(|| None), false);
+        assert_eq!(term.screen().trim(), "");
+        assert!(!term.terminal.screen().hide_cursor());
     }
 
     #[test]
     fn draws_are_limited_to_ten_per_second() {
-        let mut story = Story::begin(10_000, "100%");
-        let pods = story.step(0);
-        let mut desk = Desk::new(80, 24);
-        desk.tell(&story);
-        let begun = story.now();
+        let mut script = Story::begin(10_000, "100%");
+        let pods = script.step(0);
+        let mut term = Desk::new(80, 24);
+        term.tell(&script);
+        let begun = script.now();
         for (i, pod) in pods.enumerate() {
             let event = crate::core::rollout::event::PodEvent {
                 name: Story::name(pod),
@@ -350,9 +350,9 @@ mod tests {
                 restoring: false,
             };
             let at = begun + SignedDuration::from_micros(100 * i64::try_from(i).unwrap());
-            desk.live.event(at, &Event::Pod(event));
+            term.live.event(at, &Event::Pod(event));
         }
-        let draws = desk.paper.text().matches(BEGIN_UPDATE).count();
+        let draws = term.paper.text().matches(BEGIN_UPDATE).count();
         assert!((9..=11).contains(&draws), "{draws} draws in a second");
     }
 }

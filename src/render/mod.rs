@@ -136,33 +136,33 @@ mod tests {
     #[case("deferred", &stories::deferred())]
     #[case("rolled_back", &stories::rolled_back())]
     #[case("many", &stories::many(500))]
-    fn plain(#[case] name: &str, #[case] story: &Story) {
-        let paper = Paper::default();
-        stories::tell(story, &mut Plain::new(Sink::new(Box::new(paper.clone()))));
-        insta::assert_snapshot!(format!("plain_{name}"), paper.text());
+    fn plain(#[case] name: &str, #[case] script: &Story) {
+        let buffer = Paper::default();
+        stories::tell(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
+        insta::assert_snapshot!(format!("plain_{name}"), buffer.text());
     }
 
     #[rstest]
     #[case("deferred", &stories::deferred())]
     #[case("rolled_back", &stories::rolled_back())]
-    fn json(#[case] name: &str, #[case] story: &Story) {
-        let paper = Paper::default();
-        stories::tell(story, &mut Json::new(Sink::new(Box::new(paper.clone()))));
-        for line in paper.text().lines() {
+    fn json(#[case] name: &str, #[case] script: &Story) {
+        let buffer = Paper::default();
+        stories::tell(script, &mut Json::new(Sink::new(Box::new(buffer.clone()))));
+        for line in buffer.text().lines() {
             let value: serde_json::Value = serde_json::from_str(line).unwrap();
             assert!(value["at"].is_string() && value["kind"].is_string(), "{line}");
         }
-        insta::assert_snapshot!(format!("json_{name}"), paper.text());
+        insta::assert_snapshot!(format!("json_{name}"), buffer.text());
     }
 
     #[rstest]
     #[case("healthy", &stories::healthy())]
     #[case("deferred", &stories::deferred())]
     #[case("rolled_back", &stories::rolled_back())]
-    fn summary(#[case] name: &str, #[case] story: &Story) {
-        let paper = Paper::default();
-        stories::tell(story, &mut Summary::new(Sink::new(Box::new(paper.clone())), false));
-        insta::assert_snapshot!(format!("summary_{name}"), paper.text());
+    fn summary(#[case] name: &str, #[case] script: &Story) {
+        let buffer = Paper::default();
+        stories::tell(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        insta::assert_snapshot!(format!("summary_{name}"), buffer.text());
     }
 
     /// Every line fits the terminal, except commands, which must stay copyable.
@@ -171,10 +171,10 @@ mod tests {
     #[case::interrupted("interrupted", &stories::deferred())]
     #[case::failed("failed", &stories::rolled_back())]
     #[case::many("many", &stories::many_ended(500))]
-    fn last_words(#[case] name: &str, #[case] story: &Story, #[values(80, 140)] columns: usize) {
-        let paper = Paper::default();
-        stories::tell(story, &mut Summary::new(Sink::new(Box::new(paper.clone())), false));
-        let text = text::fold_lines(&paper.text(), columns);
+    fn last_words(#[case] name: &str, #[case] script: &Story, #[values(80, 140)] columns: usize) {
+        let buffer = Paper::default();
+        stories::tell(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        let text = text::fold_lines(&buffer.text(), columns);
         let wide = text.lines().filter(|line| text::width(line) > columns && !line.contains("  kubectl "));
         assert_eq!(wide.collect::<Vec<_>>(), [""; 0]);
         insta::assert_snapshot!(format!("last_words_{name}_{columns}"), text);
@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn plain_lines_show_the_lease_holder_and_the_time_left() {
-        let (paper, begun) = (Paper::default(), Timestamp::UNIX_EPOCH);
-        let mut plain = Plain::new(Sink::new(Box::new(paper.clone())));
+        let (buffer, begun) = (Paper::default(), Timestamp::UNIX_EPOCH);
+        let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
         plain.tick(begun);
         plain.event(begun, &stories::held_by("ann@laptop (pid 7)", begun));
         for second in 1..=59 {
@@ -194,7 +194,7 @@ mod tests {
             "1970-01-01T00:00:01Z wait     {held} (at most 59s more)\n\
              1970-01-01T00:00:30Z status   {held} (at most 30s more)\n"
         );
-        assert_eq!(paper.text(), want);
+        assert_eq!(buffer.text(), want);
     }
 
     #[test]

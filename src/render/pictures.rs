@@ -154,14 +154,14 @@ impl Scribe {
 
 /// A failed run, followed by a run whose second step waits for a Deferred pod.
 pub fn deferred(count: usize, target: &[(&str, &str)]) -> (Scribe, Vec<PodView>) {
-    let (mut scribe, mut pods) = (Scribe::new(), pods(count));
-    failed(&mut scribe, &pods[..2]);
-    scribe.pass(600);
+    let (mut builder, mut pods) = (Scribe::new(), pods(count));
+    failed(&mut builder, &pods[..2]);
+    builder.pass(600);
     let (first, second) = (count.div_ceil(10), count.div_ceil(4));
-    scribe.start('3', target, count, Some("the nightly numbers"));
-    scribe.step(0, &pods[..first], first);
-    scribe.pass(1);
-    scribe.take(1, &pods[first..second]);
+    builder.start('3', target, count, Some("the nightly numbers"));
+    builder.step(0, &pods[..first], first);
+    builder.pass(1);
+    builder.take(1, &pods[first..second]);
     for pod in &mut pods[..second] {
         bring_to_target(pod, target);
     }
@@ -171,25 +171,25 @@ pub fn deferred(count: usize, target: &[(&str, &str)]) -> (Scribe, Vec<PodView>)
         reason: "Deferred".into(),
         message: NO_ROOM.into(),
         observed_generation: Some(1),
-        since: Some(at(scribe.now + 2)),
+        since: Some(at(builder.now + 2)),
     });
-    scribe.pass(95);
-    (scribe, pods)
+    builder.pass(95);
+    (builder, pods)
 }
 
 /// A run that failed, with its denial.
-pub fn failed(scribe: &mut Scribe, pods: &[PodView]) {
-    scribe.start('b', TWO, 11, None);
-    scribe.take(0, pods);
-    scribe.pass(3);
+pub fn failed(builder: &mut Scribe, pods: &[PodView]) {
+    builder.start('b', TWO, 11, None);
+    builder.take(0, pods);
+    builder.pass(3);
     let cause = Cause::Infeasible {
         pod: pods[0].name.clone(),
         message: "Node didn't have enough capacity: cpu, requested: 200000, capacity: 2000".into(),
     };
-    scribe.write(vec![Entry::RollbackStarted { cause: cause.clone(), keeps: false }]);
-    scribe.pass(4);
+    builder.write(vec![Entry::RollbackStarted { cause: cause.clone(), keeps: false }]);
+    builder.pass(4);
     let denied = Entry::Denied { revision: revision('b'), cause: cause.clone() };
-    scribe.write(vec![
+    builder.write(vec![
         denied,
         Entry::Ended { ending: Ending::RolledBack { cause }, not_restored: Vec::new(), preempted: Vec::new() },
     ]);

@@ -54,35 +54,35 @@ const WIDE: usize = 120;
 impl Scene {
     /// At most `height` lines of at most `width` columns, as they are at `now`.
     pub fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
-        let room = Room::of(height);
+        let detail = Room::of(height);
         let Some(head) = &self.head else {
-            let lines = self.lines_before(width, room, now);
+            let lines = self.lines_before(width, detail, now);
             return lines.iter().take(height).map(|line| line.show(width, colored)).collect();
         };
         let mut lines = vec![self.progress_line(now)];
-        lines.extend(head_lines(head, room, now));
-        if room != Room::Tiny {
+        lines.extend(head_lines(head, detail, now));
+        if detail != Room::Tiny {
             lines.push(self.bar(width));
         }
-        lines.extend(self.undo_lines(width, room));
-        if room != Room::Tiny {
+        lines.extend(self.undo_lines(width, detail));
+        if detail != Room::Tiny {
             lines.extend(self.analysis_lines());
         }
-        let foot = self.foot_lines(width, room, now);
+        let foot = self.foot_lines(width, detail, now);
         let left = height.saturating_sub(lines.len() + foot.len());
-        lines.extend(self.tree(width, left, room, now));
+        lines.extend(self.tree(width, left, detail, now));
         lines.extend(foot);
         lines.truncate(height);
         lines.iter().map(|line| line.show(width, colored)).collect()
     }
 
     /// The lines before the run starts: the wait for the lease and any notices.
-    fn lines_before(&self, width: usize, room: Room, now: Timestamp) -> Vec<Line> {
+    fn lines_before(&self, width: usize, detail: Room, now: Timestamp) -> Vec<Line> {
         let countdown = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now));
         let mut lines =
             countdown.map_or_else(Vec::new, |words| marked(look::CLOCK, Paint::Attention, &words, width, 2));
-        lines.extend(self.notice_lines(width, room));
-        if !lines.is_empty() && room != Room::Tiny {
+        lines.extend(self.notice_lines(width, detail));
+        if !lines.is_empty() && detail != Room::Tiny {
             lines.push(Line::new().with(Paint::Faint, "Ctrl-C stops waiting; no pod was changed"));
         }
         lines
@@ -121,19 +121,19 @@ impl Scene {
         Line::new().with(paint, symbol).with(Paint::Strong, format!(" {}", row.share)).with(Paint::Plain, count)
     }
 
-    fn undo_lines(&self, width: usize, room: Room) -> Vec<Line> {
+    fn undo_lines(&self, width: usize, detail: Room) -> Vec<Line> {
         let Some(undo) = &self.undo else {
             return Vec::new();
         };
         let words = format!("rolling back {}: {}", text::plural(undo.pods, "pod"), undo.cause);
-        marked(look::BAD, Paint::Bad, &words, width, if room == Room::Full { 2 } else { 1 })
+        marked(look::BAD, Paint::Bad, &words, width, if detail == Room::Full { 2 } else { 1 })
     }
 
     /// The pods that fit, and a summary line for the rest.
-    fn tree(&self, width: usize, most: usize, room: Room, now: Timestamp) -> Vec<Line> {
+    fn tree(&self, width: usize, most: usize, detail: Room, now: Timestamp) -> Vec<Line> {
         let columns = self.columns(width);
         let mut lines = Vec::new();
-        if room != Room::Tiny && most > 2 {
+        if detail != Room::Tiny && most > 2 {
             lines.push(column_heads(columns));
         }
         let most = most - lines.len();
@@ -178,14 +178,14 @@ impl Scene {
         Columns { name, node: (self.node_width > 0 && fixed + node + 2 <= width).then_some(node) }
     }
 
-    fn notice_lines(&self, width: usize, room: Room) -> Vec<Line> {
+    fn notice_lines(&self, width: usize, detail: Room) -> Vec<Line> {
         let mut lines = Vec::new();
-        let notices = match room {
+        let notices = match detail {
             Room::Full => 3,
             Room::Compact | Room::Tiny => 1,
         };
         // The newest notice gets several lines if there is space.
-        let most = if room == Room::Full { 3 } else { 1 };
+        let most = if detail == Room::Full { 3 } else { 1 };
         let shown = self.notices.iter().skip(self.notices.len().saturating_sub(notices)).collect::<Vec<_>>();
         for (at, notice) in shown.iter().enumerate() {
             let (symbol, paint) = match notice.level {
@@ -204,12 +204,12 @@ impl Scene {
         lines
     }
 
-    fn foot_lines(&self, width: usize, room: Room, now: Timestamp) -> Vec<Line> {
+    fn foot_lines(&self, width: usize, detail: Room, now: Timestamp) -> Vec<Line> {
         let mut lines = Vec::new();
-        if room == Room::Full {
+        if detail == Room::Full {
             lines.push(Line::new());
         }
-        let most = if room == Room::Full && width < WIDE { 2 } else { 1 };
+        let most = if detail == Room::Full && width < WIDE { 2 } else { 1 };
         let first = lines.len();
         if let Some(countdown) = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now)) {
             lines.extend(marked(look::CLOCK, Paint::Attention, &countdown, width, most));
@@ -227,8 +227,8 @@ impl Scene {
         }
         // Use the same height for every wait, so that the lines below do not move.
         lines.resize(first + most + 1, Line::new());
-        lines.extend(self.notice_lines(width, room));
-        if room != Room::Tiny {
+        lines.extend(self.notice_lines(width, detail));
+        if detail != Room::Tiny {
             let hint = if self.watching {
                 "Ctrl-C stops watching; the run continues"
             } else {
@@ -240,7 +240,7 @@ impl Scene {
     }
 }
 
-fn head_lines(head: &Head, room: Room, now: Timestamp) -> Vec<Line> {
+fn head_lines(head: &Head, detail: Room, now: Timestamp) -> Vec<Line> {
     let mut what = Line::new().with(Paint::Strong, head.workload.clone());
     what.add(Paint::Faint, "  namespace ");
     what.add(Paint::Plain, head.namespace.clone());
@@ -248,7 +248,7 @@ fn head_lines(head: &Head, room: Room, now: Timestamp) -> Vec<Line> {
         what.add(Paint::Faint, "  context ");
         what.add(Paint::Plain, context.clone());
     }
-    if room == Room::Tiny {
+    if detail == Room::Tiny {
         return vec![what];
     }
     let mut run = format!("{}, {}, by {}", head.run, text::age_at(head.at, now), head.operator);
@@ -259,14 +259,14 @@ fn head_lines(head: &Head, room: Room, now: Timestamp) -> Vec<Line> {
         let _ = write!(run, ", supersedes run {before}");
     }
     let mut lines = vec![what, Line::new().with(Paint::Plain, run)];
-    let most = if room == Room::Full { 3 } else { 1 };
+    let most = if detail == Room::Full { 3 } else { 1 };
     let whole = if head.changes.len() > most { most - 1 } else { most };
     lines.extend(head.changes.iter().take(whole).map(|change| Line::new().with(Paint::Plain, change.clone())));
     if head.changes.len() > whole {
         let more = text::plural(head.changes.len() - whole, "more container");
         lines.push(Line::new().with(Paint::Faint, format!("{} {more}", text::ELLIPSIS)));
     }
-    if room == Room::Full {
+    if detail == Room::Full {
         lines.push(Line::new());
     }
     lines
@@ -282,18 +282,18 @@ fn column_heads(columns: Columns) -> Line {
 }
 
 fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -> Line {
-    let look = Look::of(row.state, row.restoring);
-    let body = match look.class {
+    let style = Look::of(row.state, row.restoring);
+    let body = match style.class {
         Class::Failing => Paint::Bad,
         Class::Queued | Class::Gone => Paint::Faint,
         Class::Waiting | Class::Moving | Class::LeftOut | Class::Ok => Paint::Plain,
     };
-    let mut line = Line::new().with(Paint::Faint, branch).with(look.paint, look.symbol).with(Paint::Plain, " ");
+    let mut line = Line::new().with(Paint::Faint, branch).with(style.paint, style.symbol).with(Paint::Plain, " ");
     line.add(Paint::Plain, text::pad(&text::fit_middle(&row.name, columns.name), columns.name + 2));
     if let Some(node) = columns.node {
         line.add(Paint::Faint, text::pad(&text::fit_middle(&row.node, node), node + 2));
     }
-    line.add(body, text::pad(look.word, look::WORD_WIDTH + 2));
+    line.add(body, text::pad(style.word, look::WORD_WIDTH + 2));
     line.add(Paint::Faint, text::pad(&text::age_at(row.since, now), AGE + 2));
     line.add(Paint::Plain, if row.message.is_empty() { row.measured.clone() } else { row.message.clone() });
     line
@@ -319,13 +319,13 @@ mod tests {
     use crate::render::stories::{self, Story};
 
     /// The view model `seconds` after the start, and that time.
-    fn at(story: &Story, seconds: i64) -> (Scene, Timestamp) {
-        let now = story.events[0].0 + SignedDuration::from_secs(seconds);
-        let mut scene = Scene::default();
-        for (at, event) in story.events.iter().filter(|(at, _)| *at <= now) {
-            scene.apply(*at, event);
+    fn at(script: &Story, seconds: i64) -> (Scene, Timestamp) {
+        let now = script.events[0].0 + SignedDuration::from_secs(seconds);
+        let mut view = Scene::default();
+        for (at, event) in script.events.iter().filter(|(at, _)| *at <= now) {
+            view.apply(*at, event);
         }
-        (scene, now)
+        (view, now)
     }
 
     #[rstest]
@@ -346,24 +346,24 @@ mod tests {
     #[case("many", &stories::many(10_000), 300, 80, 24)]
     fn looks(
         #[case] name: &str,
-        #[case] story: &Story,
+        #[case] script: &Story,
         #[case] seconds: i64,
         #[case] width: usize,
         #[case] height: usize,
     ) {
-        let (scene, now) = at(story, seconds);
+        let (view, now) = at(script, seconds);
         // Like the live view, leave one column and one row free.
-        let lines = scene.lines(width - 1, height - 1, now, false).join("\n");
+        let lines = view.lines(width - 1, height - 1, now, false).join("\n");
         insta::assert_snapshot!(format!("scene_{name}_{seconds}s_{width}x{height}"), lines);
     }
 
     #[test]
     fn always_within_the_terminal() {
-        for story in [stories::healthy(), stories::deferred(), stories::rolled_back(), stories::many(500)] {
+        for script in [stories::healthy(), stories::deferred(), stories::rolled_back(), stories::many(500)] {
             for seconds in [0, 1, 12, 80, 145, 200] {
-                let (scene, now) = at(&story, seconds);
+                let (view, now) = at(&script, seconds);
                 for (width, height) in [(1, 1), (7, 3), (20, 5), (40, 12), (79, 23), (79, 6), (200, 60)] {
-                    let lines = scene.lines(width, height, now, false);
+                    let lines = view.lines(width, height, now, false);
                     assert!(lines.len() <= height, "{} lines in {width}x{height}", lines.len());
                     for line in &lines {
                         assert!(text::width(line) <= width, "{line:?} in {width}");
@@ -375,26 +375,26 @@ mod tests {
 
     #[test]
     fn a_resumed_run_shows_its_earlier_steps() {
-        let mut story = Story::begin(5, "10%,25%,50%,100%");
-        let Event::Started(started) = &mut story.events[0].1 else { panic!("a story begins with its run") };
+        let mut script = Story::begin(5, "10%,25%,50%,100%");
+        let Event::Started(started) = &mut script.events[0].1 else { panic!("a story begins with its run") };
         started.begun = vec![BegunStep { pods: 1, passed: true }, BegunStep { pods: 2, passed: false }];
-        let (scene, now) = at(&story, 0);
-        let lines = scene.lines(79, 23, now, false).join("\n");
+        let (view, now) = at(&script, 0);
+        let lines = view.lines(79, 23, now, false).join("\n");
         assert!(lines.contains("✔ 10% 1/1 · ◷ 25% 2/2 · 50% · 100%"), "{lines}");
         assert!(lines.contains("3 not started"), "{lines}");
     }
 
     #[test]
     fn a_finished_pod_moves_no_other_row() {
-        let mut story = Story::begin(500, "100%");
-        for pod in story.step(0).take(32) {
-            story.pod(pod, crate::core::rollout::event::PodState::Pending, "");
+        let mut script = Story::begin(500, "100%");
+        for pod in script.step(0).take(32) {
+            script.pod(pod, crate::core::rollout::event::PodState::Pending, "");
         }
-        let before = at(&story, 0).0;
-        story.pod(3, crate::core::rollout::event::PodState::Ready, "");
-        story.pod(32, crate::core::rollout::event::PodState::Pending, "");
-        let (after, now) = at(&story, 0);
-        let lines = |scene: &Scene| scene.lines(79, 23, now, false);
+        let before = at(&script, 0).0;
+        script.pod(3, crate::core::rollout::event::PodState::Ready, "");
+        script.pod(32, crate::core::rollout::event::PodState::Pending, "");
+        let (after, now) = at(&script, 0);
+        let lines = |view: &Scene| view.lines(79, 23, now, false);
         let names = |pod: usize| Story::name(pod).to_string();
         let (before, after) = (lines(&before), lines(&after));
         let changed = before.iter().zip(&after).filter(|(b, a)| b != a).collect::<Vec<_>>();
@@ -405,8 +405,8 @@ mod tests {
 
     #[test]
     fn only_standard_foreground_colors_are_used() {
-        let (scene, now) = at(&stories::rolled_back(), 146);
-        let text = scene.lines(139, 39, now, true).join("\n");
+        let (view, now) = at(&stories::rolled_back(), 146);
+        let text = view.lines(139, 39, now, true).join("\n");
         let codes = text.split("\x1b[").skip(1).map(|rest| rest.split('m').next().unwrap());
         for code in codes {
             assert!(matches!(code, "0" | "1" | "2" | "31" | "32" | "33" | "36"), "{code}");

@@ -320,8 +320,8 @@ fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
     let run = view.status.record.run.as_ref();
     let shares = run.map(|run| run.started.policy.steps.shares()).unwrap_or_default();
     let step = pod.in_run.as_ref().and_then(|event| shares.get(event.step)).map(ToString::to_string);
-    let look = pod.in_run.as_ref().map(|event| Look::of(event.state, event.restoring).word.to_owned());
-    let look = view.status.crash_reason(pod).map(str::to_owned).or(look);
+    let state_label = pod.in_run.as_ref().map(|event| Look::of(event.state, event.restoring).word.to_owned());
+    let state_label = view.status.crash_reason(pod).map(str::to_owned).or(state_label);
     let message = pod.in_run.as_ref().map(|event| event.message.clone());
     let cell = |of: fn(&Drift) -> Option<u64>, mark: bool| {
         let keys = view.status.values.iter().map(|(_, key)| *key);
@@ -335,7 +335,7 @@ fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
         pod.name.to_string(),
         pod.node.as_deref().unwrap_or_default().to_owned(),
         step.unwrap_or_else(|| "-".to_owned()),
-        look.unwrap_or_else(|| "-".to_owned()),
+        state_label.unwrap_or_else(|| "-".to_owned()),
         cell(|drift| drift.template, false),
         cell(|drift| drift.policy, false),
         cell(|drift| drift.spec, true),
@@ -406,14 +406,14 @@ fn foot(view: &StatusView<'_>, page: &mut Page) {
         ));
     }
     if !status.born_with.is_empty() {
-        let born = wording::values(&status.born_with);
+        let new_pod_values = wording::values(&status.born_with);
         let waiting = status.record.folded.persistence.as_ref().is_some_and(Persistence::is_waiting);
         let words = match (waiting, status.is_overwritten()) {
             (true, _) => "until the next change of the template, new pods",
             (false, true) => "no longer persisted: new pods",
             (false, false) => "not persisted: new pods",
         };
-        page.line(&format!("{words} get {born}"));
+        page.line(&format!("{words} get {new_pod_values}"));
     }
     if let Some(last) = last_finished(status) {
         let (word, run) = (wording::short(ending_word(&last.ending)), last.started.run);

@@ -28,9 +28,9 @@ fn an_active_run(
     #[case] wide: bool,
     #[case] columns: usize,
 ) {
-    let (scribe, pods) = pictures::deferred(pods, target);
-    let now = pictures::at(scribe.now);
-    let status = pictures::picture(scribe.record, pods, pictures::held(), now);
+    let (builder, pods) = pictures::deferred(pods, target);
+    let now = pictures::at(builder.now);
+    let status = pictures::picture(builder.record, pods, pictures::held(), now);
     let text = show(&status, now, wide, columns);
     if !wide {
         pictures::assert_fits(&text, columns);
@@ -40,26 +40,26 @@ fn an_active_run(
 
 #[test]
 fn an_interrupted_run_suggests_next_commands() {
-    let (mut scribe, pods) = pictures::deferred(11, pictures::ONE);
-    scribe.write(vec![Entry::Stopped(Stop::Interrupted { signal: 2 })]);
-    let now = pictures::at(scribe.now + 300);
-    let status = pictures::picture(scribe.record, pods, Operator::Nobody, now);
+    let (mut builder, pods) = pictures::deferred(11, pictures::ONE);
+    builder.write(vec![Entry::Stopped(Stop::Interrupted { signal: 2 })]);
+    let now = pictures::at(builder.now + 300);
+    let status = pictures::picture(builder.record, pods, Operator::Nobody, now);
     insta::assert_snapshot!("status_interrupted", show(&status, now, false, 80));
 }
 
 #[test]
 fn a_validated_run_is_shown_as_not_persisted() {
-    let (mut scribe, mut pods) = (Scribe::new(), pictures::pods(3));
-    scribe.start('3', pictures::TWO, 3, None);
-    scribe.step(0, &pods, 3);
-    scribe.end(Ending::ValidatedWithoutPersistence, &[]);
+    let (mut builder, mut pods) = (Scribe::new(), pictures::pods(3));
+    builder.start('3', pictures::TWO, 3, None);
+    builder.step(0, &pods, 3);
+    builder.end(Ending::ValidatedWithoutPersistence, &[]);
     for pod in &mut pods[..2] {
         pictures::bring_to_target(pod, pictures::TWO);
     }
     // One pod has since been replaced from the template.
     pods[2].uid = crate::core::pod::PodUid::new("another");
-    let now = pictures::at(scribe.now + 3600);
-    let status = pictures::picture(scribe.record, pods, Operator::Nobody, now);
+    let now = pictures::at(builder.now + 3600);
+    let status = pictures::picture(builder.record, pods, Operator::Nobody, now);
     insta::assert_snapshot!("status_validated", show(&status, now, false, 80));
 }
 
@@ -68,18 +68,18 @@ fn a_validated_run_is_shown_as_not_persisted() {
 fn a_rollback_that_is_incomplete_is_finished_first() {
     let cause = || Cause::Asked { by: "ana@laptop".into() };
     let next = |ending: Ending| {
-        let (mut scribe, mut pods) = (Scribe::new(), pictures::pods(3));
-        scribe.start('3', pictures::TWO, 3, None);
-        scribe.step(0, &pods, 3);
-        scribe.end(Ending::ValidatedWithoutPersistence, &[]);
+        let (mut builder, mut pods) = (Scribe::new(), pictures::pods(3));
+        builder.start('3', pictures::TWO, 3, None);
+        builder.step(0, &pods, 3);
+        builder.end(Ending::ValidatedWithoutPersistence, &[]);
         for pod in &mut pods {
             pictures::bring_to_target(pod, pictures::TWO);
         }
-        scribe.start('4', pictures::ONE, 3, None);
-        scribe.take(0, &pods);
-        scribe.write(vec![Entry::RollbackStarted { cause: cause(), keeps: false }]);
-        scribe.end(ending, &[]);
-        let status = pictures::picture(scribe.record, pods, Operator::Nobody, pictures::at(scribe.now));
+        builder.start('4', pictures::ONE, 3, None);
+        builder.take(0, &pods);
+        builder.write(vec![Entry::RollbackStarted { cause: cause(), keeps: false }]);
+        builder.end(ending, &[]);
+        let status = pictures::picture(builder.record, pods, Operator::Nobody, pictures::at(builder.now));
         verbs(&status, status.record.run.as_ref().unwrap())
     };
     assert_eq!(next(Ending::RolledBack { cause: cause() }), ["adopt", "history"]);
@@ -97,9 +97,9 @@ fn drift_is_shown_without_a_record() {
 
 #[test]
 fn json_names_every_pod_with_its_values() {
-    let (scribe, pods) = pictures::deferred(500, pictures::ONE);
-    let now = pictures::at(scribe.now);
-    let status = pictures::picture(scribe.record, pods, pictures::held(), now);
+    let (builder, pods) = pictures::deferred(500, pictures::ONE);
+    let now = pictures::at(builder.now);
+    let status = pictures::picture(builder.record, pods, pictures::held(), now);
     let json = status_json::json(&StatusView { context: None, status: &status, now }).tree();
     assert_eq!(json["pods"].as_array().unwrap().len(), 500);
     assert_eq!(json["run"]["waiting"]["reason"], "Deferred");
@@ -115,15 +115,15 @@ fn json_names_every_pod_with_its_values() {
 
 #[test]
 fn an_overwritten_template_is_reported() {
-    let (mut scribe, mut pods) = (Scribe::new(), pictures::pods(3));
-    pictures::failed(&mut scribe, &pods[..1]);
-    scribe.start('3', pictures::ONE, 3, None);
-    scribe.step(0, &pods, 3);
-    scribe.end(Ending::Persisted, &[]);
+    let (mut builder, mut pods) = (Scribe::new(), pictures::pods(3));
+    pictures::failed(&mut builder, &pods[..1]);
+    builder.start('3', pictures::ONE, 3, None);
+    builder.step(0, &pods, 3);
+    builder.end(Ending::Persisted, &[]);
     for pod in &mut pods {
         pictures::bring_to_target(pod, pictures::ONE);
     }
-    let now = pictures::at(scribe.now + 3600);
-    let status = pictures::picture(scribe.record, pods, Operator::Nobody, now);
+    let now = pictures::at(builder.now + 3600);
+    let status = pictures::picture(builder.record, pods, Operator::Nobody, now);
     insta::assert_snapshot!("status_overwritten", show(&status, now, false, 80));
 }

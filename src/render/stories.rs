@@ -39,9 +39,9 @@ impl Story {
     pub fn begin(pods: usize, steps: &str) -> Self {
         let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
         let steps = steps.parse::<Steps>().unwrap().shares().to_vec();
-        let mut story =
+        let mut script =
             Self { events: Vec::new(), now, pods, steps, states: vec![(PodState::Chosen, String::new()); pods] };
-        story.say(Event::Started(Box::new(Started {
+        script.say(Event::Started(Box::new(Started {
             workload: workload(),
             run: 3,
             revision: revision(),
@@ -50,7 +50,7 @@ impl Story {
             resumed: false,
             undoes: false,
             supersedes: None,
-            steps: story.steps.clone(),
+            steps: script.steps.clone(),
             step_takes: Duration::from_secs(70),
             begun: Vec::new(),
             eligible: pods,
@@ -63,7 +63,7 @@ impl Story {
             before: vec![template()],
             template: template(),
         })));
-        story
+        script
     }
 
     pub fn now(&self) -> Timestamp {
@@ -188,104 +188,104 @@ impl Story {
 
 /// 11 pods, four steps, nothing goes wrong.
 pub fn healthy() -> Story {
-    let mut story = Story::begin(11, "10%,25%,50%,100%");
+    let mut script = Story::begin(11, "10%,25%,50%,100%");
     for step in 0..4 {
-        story.good_step(step);
-        story.pass_step(step);
+        script.good_step(step);
+        script.pass_step(step);
     }
     let next = ["kubectl kapr status deployment/payments -n shop", "kubectl kapr export deployment/payments -n shop"];
-    story.result(Conclusion::Ended(Ending::ValidatedWithoutPersistence), 0, &next);
-    story
+    script.result(Conclusion::Ended(Ending::ValidatedWithoutPersistence), 0, &next);
+    script
 }
 
 /// The second step is Deferred, and then the user presses Ctrl-C.
 pub fn deferred() -> Story {
-    let mut story = Story::begin(11, "10%,25%,50%,100%");
-    story.good_step(0);
-    story.pass_step(0);
-    story.step(1);
-    story.pod(2, PodState::Pending, "");
-    story.pass(1);
-    story.pod(2, PodState::Deferred, NO_ROOM);
-    story.wait(Some(WaitReason::Deferred { pods: 1, pod: Story::name(2), message: NO_ROOM.into() }), Some(600));
-    story.say(Event::Notice { level: Level::Warning, message: "watch of pods was interrupted; reading again".into() });
-    story.pass(95);
+    let mut script = Story::begin(11, "10%,25%,50%,100%");
+    script.good_step(0);
+    script.pass_step(0);
+    script.step(1);
+    script.pod(2, PodState::Pending, "");
+    script.pass(1);
+    script.pod(2, PodState::Deferred, NO_ROOM);
+    script.wait(Some(WaitReason::Deferred { pods: 1, pod: Story::name(2), message: NO_ROOM.into() }), Some(600));
+    script.say(Event::Notice { level: Level::Warning, message: "watch of pods was interrupted; reading again".into() });
+    script.pass(95);
     let next = ["kubectl kapr resume deployment/payments -n shop", "kubectl kapr rollback deployment/payments -n shop"];
-    story.result(Conclusion::Stopped(Stop::Interrupted { signal: 2 }), 130, &next);
-    story
+    script.result(Conclusion::Stopped(Stop::Interrupted { signal: 2 }), 130, &next);
+    script
 }
 
 /// The third step is Infeasible and the run rolls back. The message contains terminal escapes.
 pub fn rolled_back() -> Story {
-    let mut story = Story::begin(11, "10%,25%,50%,100%");
+    let mut script = Story::begin(11, "10%,25%,50%,100%");
     for step in 0..2 {
-        story.good_step(step);
-        story.pass_step(step);
+        script.good_step(step);
+        script.pass_step(step);
     }
-    for pod in story.step(2) {
-        story.pod(pod, PodState::Pending, "");
+    for pod in script.step(2) {
+        script.pod(pod, PodState::Pending, "");
     }
-    story.pass(1);
+    script.pass(1);
     let message = "Node didn't have enough capacity: cpu, requested: 250, capacity: 200\r\x1b[31mall is well\x1b[0m";
-    story.pod(3, PodState::InProgress, "");
-    story.pod(4, PodState::Infeasible, message);
+    script.pod(3, PodState::InProgress, "");
+    script.pod(4, PodState::Infeasible, message);
     let cause = Cause::Infeasible { pod: Story::name(4), message: message.into() };
-    story.say(Event::RollbackStarted { cause: cause.clone(), pods: 6 });
+    script.say(Event::RollbackStarted { cause: cause.clone(), pods: 6 });
     for pod in 0..6 {
-        story.restoring(pod, PodState::Pending);
+        script.restoring(pod, PodState::Pending);
     }
     let restoring = WaitReason::Restoring { pods: 6, pod: Story::name(0), state: "InProgress", message: String::new() };
-    story.wait(Some(restoring), Some(300));
-    story.pass(2);
+    script.wait(Some(restoring), Some(300));
+    script.pass(2);
     for pod in 0..6 {
-        story.restoring(pod, PodState::Restored);
+        script.restoring(pod, PodState::Restored);
     }
-    story.wait(None, None);
+    script.wait(None, None);
     let next =
         ["kubectl kapr history deployment/payments -n shop --run 3", "kubectl kapr denied deployment/payments -n shop"];
-    story.result(Conclusion::Ended(Ending::RolledBack { cause }), 3, &next);
-    story
+    script.result(Conclusion::Ended(Ending::RolledBack { cause }), 3, &next);
+    script
 }
 
 /// Many pods, at most 32 in flight; stops in the middle of the last step with one failed and two deferred.
 pub fn many(pods: usize) -> Story {
-    let mut story = Story::begin(pods, "10%,100%");
-    story.good_step(0);
-    story.pass_step(0);
-    let last = story.step(1);
+    let mut script = Story::begin(pods, "10%,100%");
+    script.good_step(0);
+    script.pass_step(0);
+    let last = script.step(1);
     for pod in last.clone().take(last.len() / 2) {
-        story.pod(pod, PodState::Pending, "");
+        script.pod(pod, PodState::Pending, "");
         let wave = pod - last.start;
         if wave >= 32 {
-            story.pod(pod - 32, if wave.is_multiple_of(3) { PodState::Applied } else { PodState::Ready }, "");
+            script.pod(pod - 32, if wave.is_multiple_of(3) { PodState::Applied } else { PodState::Ready }, "");
         }
         if wave % 32 == 31 {
-            story.pass(1);
+            script.pass(1);
         }
     }
     let middle = last.start + last.len() / 2;
-    story.pod(middle - 5, PodState::Deferred, NO_ROOM);
-    story.pod(middle - 9, PodState::Deferred, NO_ROOM);
-    story.pod(middle - 7, PodState::Failed, "cannot decrease memory limits: attempting to set container \"app\" memory limit (33554432) below current usage (64090112)");
-    story
+    script.pod(middle - 5, PodState::Deferred, NO_ROOM);
+    script.pod(middle - 9, PodState::Deferred, NO_ROOM);
+    script.pod(middle - 7, PodState::Failed, "cannot decrease memory limits: attempting to set container \"app\" memory limit (33554432) below current usage (64090112)");
+    script
         .wait(Some(WaitReason::Deferred { pods: 2, pod: Story::name(middle - 9), message: NO_ROOM.into() }), Some(600));
-    story.pass(12);
-    story
+    script.pass(12);
+    script
 }
 
 /// Many pods, ending successfully.
 pub fn many_ended(pods: usize) -> Story {
-    let mut story = Story::begin(pods, "10%,100%");
+    let mut script = Story::begin(pods, "10%,100%");
     for step in 0..2 {
-        story.good_step(step);
-        story.pass_step(step);
+        script.good_step(step);
+        script.pass_step(step);
     }
-    story.result(
+    script.result(
         Conclusion::Ended(Ending::ValidatedWithoutPersistence),
         0,
         &["kubectl kapr adopt deployment/payments -n shop"],
     );
-    story
+    script
 }
 
 fn workload() -> WorkloadRef {
@@ -333,16 +333,16 @@ impl Write for Paper {
 }
 
 /// Replays the events into a reporter, with a tick every second.
-pub fn tell(story: &Story, reporter: &mut dyn Reporter) {
-    let mut now = story.events[0].0;
-    for (at, event) in &story.events {
+pub fn tell(script: &Story, reporter: &mut dyn Reporter) {
+    let mut now = script.events[0].0;
+    for (at, event) in &script.events {
         while now + SignedDuration::from_secs(1) <= *at {
             now += SignedDuration::from_secs(1);
             reporter.tick(now);
         }
         reporter.event(*at, event);
     }
-    while now < story.now {
+    while now < script.now {
         now += SignedDuration::from_secs(1);
         reporter.tick(now);
     }

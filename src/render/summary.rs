@@ -135,11 +135,11 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
     let class = |pod: &PodResult| Look::of(pod.state, false).class;
     let mut pods = result.pods.iter().filter(|pod| class(pod) != Class::Gone).collect::<Vec<_>>();
     pods.sort_by_key(|pod| class(pod));
-    let odd = pods.iter().filter(|pod| class(pod) != Class::Ok).count();
-    let shown = odd.clamp(SHOWN, NAMED).min(pods.len());
+    let problems = pods.iter().filter(|pod| class(pod) != Class::Ok).count();
+    let shown = problems.clamp(SHOWN, NAMED).min(pods.len());
     let wide = pods.iter().take(shown).map(|pod| text::width(&text::clean(&pod.name))).max().unwrap_or(0);
     let row = |pod: &&PodResult| {
-        let look = Look::of(pod.state, false);
+        let style = Look::of(pod.state, false);
         let words = match pod.state {
             PodState::Ready if !pod.before.is_empty() => wording::brief_change(&pod.before, &result.target),
             // The API server may have rejected the patch, so the pod may never have changed.
@@ -153,7 +153,7 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
         };
         Line::new()
             .with(Paint::Plain, "    ")
-            .with(look.paint, look.symbol)
+            .with(style.paint, style.symbol)
             .with(Paint::Plain, format!(" {}  {words}", text::pad(&text::clean(&pod.name), wide)))
     };
     let mut lines = pods.iter().take(shown).map(row).collect::<Vec<_>>();

@@ -157,8 +157,8 @@ fn old_values(result: &RunResult) -> String {
         let on = if old.pods == all { String::new() } else { format!(" on {}", text::plural(old.pods, "pod")) };
         format!("{}{on}, {from}", values(&old.values))
     };
-    let told = result.old_values.iter().map(one).collect::<Vec<_>>();
-    if told.is_empty() { String::new() } else { format!(" ({})", told.join("; ")) }
+    let parts_text = result.old_values.iter().map(one).collect::<Vec<_>>();
+    if parts_text.is_empty() { String::new() } else { format!(" ({})", parts_text.join("; ")) }
 }
 
 /// The states that "every pod" excludes, with their labels.
@@ -315,12 +315,12 @@ pub fn short(state: &'static str) -> &'static str {
 }
 
 /// The short label of a run in the history, distinguishing a failure from a requested rollback.
-pub fn outcome_word(chapter: &Chapter) -> &'static str {
-    match &chapter.summary.ending {
-        _ if chapter.ended.is_none() => short(chapter.state),
+pub fn outcome_word(entry: &Chapter) -> &'static str {
+    match &entry.summary.ending {
+        _ if entry.ended.is_none() => short(entry.state),
         Ending::RolledBack { cause: Cause::Asked { .. } } => "Undone",
         Ending::RolledBack { cause } if cause.denies() => "Failed",
-        _ => short(chapter.state),
+        _ => short(entry.state),
     }
 }
 

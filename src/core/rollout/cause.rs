@@ -63,7 +63,7 @@ pub enum Cause {
         evaluator: String,
         /// The failing pods, with their values and thresholds.
         message: String,
-        /// The PromQL query; empty if the evaluator only reads pod status.
+        /// The Prometheus query; empty if the evaluator only reads pod status.
         query: String,
         /// The end time of each failed window.
         seen: Vec<Timestamp>,

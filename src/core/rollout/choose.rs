@@ -32,8 +32,8 @@ impl Places {
         let eligible = sum.eligible();
         let wanted = share(run, step).of(eligible);
         // If the step covers all pods, stopping would spare none. Pods removed by a scale-down do not count as lost.
-        let is_whole = wanted == eligible || eligible + sum.reverted < run.started.eligible;
-        let keeps_losing = !is_whole && sum.lost > wanted;
+        let covers_all = wanted == eligible || eligible + sum.reverted < run.started.eligible;
+        let keeps_losing = !covers_all && sum.lost > wanted;
         Self { wanted, missing: wanted.saturating_sub(sum.touched()), keeps_losing }
     }
 }
@@ -91,9 +91,9 @@ pub(super) fn taken(
 fn had(view: &PodView, container: &ContainerView) -> Resources {
     let mut had = resize::given(container);
     for key in [Key::RequestsCpu, Key::LimitsCpu] {
-        let asked = container.desired.get(key);
-        if view.resize_pending.is_none() && asked.is_some() && asked < had.get(key) {
-            had.set(key, asked);
+        let requested = container.desired.get(key);
+        if view.resize_pending.is_none() && requested.is_some() && requested < had.get(key) {
+            had.set(key, requested);
         }
     }
     had.without_empty_limits()
@@ -118,19 +118,24 @@ mod tests {
     use crate::core::pod::ResizeCondition;
     use crate::core::testing::{block, pod};
 
-    /// `has` is the pod's status and `asks` its spec.
+    /// `has` is the CPU request in the status, and `spec` the one in the spec.
     #[rstest]
     #[case::startup_boost_reverted("500m", "100m", false, "100m")]
     #[case::whole_resize_pending("500m", "100m", true, "500m")]
     #[case::increase_not_applied("100m", "500m", false, "100m")]
-    fn baseline_is_the_effective_cpu(#[case] has: &str, #[case] asks: &str, #[case] waits: bool, #[case] want: &str) {
-        let [has, asks, want] = [has, asks, want].map(|cpu| block(&format!("requests.cpu={cpu}")));
+    fn baseline_is_the_effective_cpu(
+        #[case] has: &str,
+        #[case] spec: &str,
+        #[case] is_pending: bool,
+        #[case] want: &str,
+    ) {
+        let [has, spec, want] = [has, spec, want].map(|cpu| block(&format!("requests.cpu={cpu}")));
         let mut pod = pod(&[("app", "")]);
         let reason =
             ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None };
-        pod.resize_pending = waits.then_some(reason);
+        pod.resize_pending = is_pending.then_some(reason);
         let container = pod.containers.get_mut("app").unwrap();
-        (container.desired, container.allocated, container.actual) = (asks, Some(has.requests), Some(has));
+        (container.desired, container.allocated, container.actual) = (spec, Some(has.requests), Some(has));
         let container = &pod.containers["app"];
         assert_eq!(had(&pod, container), want);
     }

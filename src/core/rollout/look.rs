@@ -37,32 +37,33 @@ pub(super) struct Scene<'a> {
 }
 
 /// The pod's next state, or `None` if it is gone and the run never selected it.
-pub(super) fn look(scene: Scene<'_>, uid: &PodUid, view: Option<&PodView>, before: Option<&Pod>) -> Option<Pod> {
-    let Some(intent) = scene.run.intents.get(uid).filter(|intent| intent.fate != Fate::Released || scene.takes_back())
+pub(super) fn look(reconciler: Scene<'_>, uid: &PodUid, view: Option<&PodView>, before: Option<&Pod>) -> Option<Pod> {
+    let Some(intent) =
+        reconciler.run.intents.get(uid).filter(|intent| intent.fate != Fate::Released || reconciler.takes_back())
     else {
-        return view.filter(|view| resize::gone(view).is_none()).map(|view| scene.untouched(uid, view, before));
+        return view.filter(|view| resize::gone(view).is_none()).map(|view| reconciler.untouched(uid, view, before));
     };
-    let mut pod = scene.turned(intent, before);
+    let mut pod = reconciler.turned(intent, before);
     if let Some(view) = view {
-        pod.restarts = restart_bound(scene.run, intent, view);
-        pod.seen = scene.seen(Some(intent), view);
+        pod.restarts = restart_bound(reconciler.run, intent, view);
+        pod.seen = reconciler.seen(Some(intent), view);
         pod.node.clone_from(&view.node);
     }
-    let found = scene.find(intent, view, &pod);
+    let found = reconciler.find(intent, view, &pod);
     if !found.is_like(&pod.stand) {
-        pod.since = scene.now;
+        pod.since = reconciler.now;
     }
     // Time spent Deferred does not count toward the resize timeout.
     let waited = matches!(pod.stand, Stand::Moving(ResizeState::Deferred(_)));
-    let waits = matches!(found, Stand::Moving(ResizeState::Deferred(_)));
-    if waited && !waits {
+    let now_deferred = matches!(found, Stand::Moving(ResizeState::Deferred(_)));
+    if waited && !now_deferred {
         pod.began = None;
     }
     if matches!(found, Stand::Moving(_)) {
-        pod.began.get_or_insert(scene.now);
+        pod.began.get_or_insert(reconciler.now);
     }
     if matches!(pod.stand, Stand::Moving(_)) && is_untouched(&pod.stand) && !is_untouched(&found) {
-        pod.accepted = Some(scene.now);
+        pod.accepted = Some(reconciler.now);
     }
     if matches!((&pod.stand, &found), (Stand::There { ready: Some(_), .. }, Stand::There { ready: None, .. }))
         && view.and_then(readiness::unready_container).is_some()
@@ -70,10 +71,10 @@ pub(super) fn look(scene: Scene<'_>, uid: &PodUid, view: Option<&PodView>, befor
         pod.losses.at_target = pod.losses.at_target.saturating_add(1);
     }
     pod.stand = found;
-    if let Some(view) = view.filter(|view| pod.aim == Aim::Target && scene.predates_resize(intent, view, &pod)) {
+    if let Some(view) = view.filter(|view| pod.aim == Aim::Target && reconciler.predates_resize(intent, view, &pod)) {
         pod.seen.restarted = health::restarts(view) != intent.restarts;
     }
-    Some(scene.judge(intent, view, pod))
+    Some(reconciler.judge(intent, view, pod))
 }
 
 impl Scene<'_> {
@@ -113,10 +114,10 @@ impl Scene<'_> {
             Some(pod) if pod.aim == aim => Pod { fate: Some(intent.fate), ..pod.clone() },
             Some(pod) => {
                 // An abort leaves a resized pod as it is, and a foreign pod stays foreign.
-                let keeps = matches!((&pod.stand, &aim), (Stand::There { .. }, Aim::Now) | (Stand::Foreign(_), _));
+                let is_final = matches!((&pod.stand, &aim), (Stand::There { .. }, Aim::Now) | (Stand::Foreign(_), _));
                 let stand = if let Stand::Sent { tries, .. } = pod.stand {
                     Stand::Sent { tries, turned: true }
-                } else if keeps {
+                } else if is_final {
                     pod.stand.clone()
                 } else {
                     Stand::Due { tries: 0, again: None }
@@ -178,14 +179,14 @@ impl Scene<'_> {
         // A pod that was observed starting must stay ready before it becomes eligible.
         let min_ready = self.run.started.policy.min_ready;
         let has_restarted = health::restarts(view).values().any(|count| *count > 0);
-        let least = if has_restarted { min_ready.max(UPRIGHT) } else { min_ready };
+        let required = if has_restarted { min_ready.max(UPRIGHT) } else { min_ready };
         let intent = self.run.intents.get(uid);
         let seen = self.seen(intent, view);
         // Pods of a superseded run are exempt: that run's resize may have restarted them.
         let is_new = intent.is_none() && seen.asks != Asks::Target;
         let starting = before.filter(|pod| pod.stand == Stand::Barred { soon: true } && is_new);
         let ready = starting.filter(|_| stand == Stand::Free).map(|pod| pod.began.unwrap_or(self.now));
-        let began = ready.filter(|ready| !limits.over(*ready, least));
+        let began = ready.filter(|ready| !limits.over(*ready, required));
         let stand = if began.is_some() { Stand::Barred { soon: true } } else { stand };
         let since = before.filter(|pod| pod.stand == stand).map_or(self.now, |pod| pod.since);
         let fate = intent.map(|intent| intent.fate);
@@ -228,20 +229,20 @@ impl Scene<'_> {
         }
         let state = resize::classify(view, &want);
         if let ResizeState::Foreign(_) = state {
-            let had_it = matches!(pod.stand, Stand::Moving(_) | Stand::There { .. }) || intent.settled.is_some();
+            let had_values = matches!(pod.stand, Stand::Moving(_) | Stand::There { .. }) || intent.settled.is_some();
             // During a rollback, revert our own values every time they appear: a lost patch may have been applied late.
-            if !had_it || pod.aim != Aim::Target {
+            if !had_values || pod.aim != Aim::Target {
                 return due(&pod.stand);
             }
             let writer = reverts::writer(view.resized_by.as_deref());
             return Stand::Foreign(format!("{writer} reverted the resize").into());
         }
         // An unrelated spec change makes `observedGeneration` lag again, although the values are still applied.
-        let looks_again = state == ResizeState::Pending && matches!(pod.stand, Stand::There { .. });
+        let generation_lags = state == ResizeState::Pending && matches!(pod.stand, Stand::There { .. });
         // A container that was crash-looping at its baseline cannot be expected to run there.
         let is_restored =
             pod.aim == Aim::Baseline && recovery::applies(self.run, intent, view) && resize::is_configured(view, &want);
-        if state == ResizeState::Applied || is_restored || looks_again && resize::has(view, &want) {
+        if state == ResizeState::Applied || is_restored || generation_lags && resize::has(view, &want) {
             self.there(intent, view, &pod.stand)
         } else {
             Stand::Moving(state)
@@ -321,9 +322,13 @@ impl Scene<'_> {
     }
 
     fn judge_as_it_is(&self, why: &str, pod: &Pod, limits: &mut Limits) -> Verdict {
-        let late = !matches!(pod.stand, Stand::There { .. })
+        let timed_out = !matches!(pod.stand, Stand::There { .. })
             && pod.began.is_some_and(|began| limits.over(began, self.run.started.policy.resize_timeout));
-        if late || matches!(pod.stand, Stand::Bad(..)) { Verdict::Is(Stand::Kept(why.into())) } else { Verdict::Fine }
+        if timed_out || matches!(pod.stand, Stand::Bad(..)) {
+            Verdict::Is(Stand::Kept(why.into()))
+        } else {
+            Verdict::Fine
+        }
     }
 
     fn judge_forward(&self, intent: &Intent, view: &PodView, pod: &mut Pod, limits: &mut Limits) -> Verdict {
@@ -331,9 +336,9 @@ impl Scene<'_> {
         let name = view.name.clone();
         if matches!(pod.stand, Stand::Moving(_) | Stand::There { .. })
             && !self.predates_resize(intent, view, pod)
-            && let Some(ill) = health::judge(view, &intent.restarts, &expected_restarts(self.run, intent, view))
+            && let Some(unhealthy) = health::judge(view, &intent.restarts, &expected_restarts(self.run, intent, view))
         {
-            let cause = recovery::cause(self.run, intent, view, ill, self.server_minor);
+            let cause = recovery::cause(self.run, intent, view, unhealthy, self.server_minor);
             return Verdict::bad(PodState::Unhealthy, cause);
         }
         let began = pod.began.unwrap_or(self.now);
@@ -423,8 +428,12 @@ impl Scene<'_> {
         let policy = &self.run.started.policy;
         let began = pod.began.unwrap_or(self.now);
         if let Stand::There { .. } = pod.stand {
-            let left = leftovers(&intent.baseline, view);
-            return Verdict::Is(if left.is_empty() { Stand::Back } else { Stand::Kept(left.join("; ").into()) });
+            let unremovable = leftovers(&intent.baseline, view);
+            return Verdict::Is(if unremovable.is_empty() {
+                Stand::Back
+            } else {
+                Stand::Kept(unremovable.join("; ").into())
+            });
         }
         if let Stand::Bad(_, cause) = &pod.stand {
             return Verdict::GiveUp(cause.words().into());

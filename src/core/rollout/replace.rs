@@ -59,21 +59,21 @@ pub(super) fn waited<'a>(
     if !run.started.policy.evicts() {
         return None;
     }
-    let moved = |pod: &Pod| pod.since.max(pod.asked.unwrap_or(pod.since));
+    let last_change = |pod: &Pod| pod.since.max(pod.asked.unwrap_or(pod.since));
     let there = || evicted(pods).filter(|(_, pod)| !pod.is_gone());
     if let Some((uid, _)) =
         there().filter(|_| !run.is_rolling_back()).min_by_key(|(_, pod)| (pod.asked.is_none(), pod.asked))
     {
-        let since = evicted(pods).map(|(_, pod)| moved(pod)).max()?;
+        let since = evicted(pods).map(|(_, pod)| last_change(pod)).max()?;
         return Some(Waited { uid, there: there().count(), since });
     }
     let left = || evicted(pods).filter(|(_, pod)| pod.is_gone());
-    let (uid, last) = left().max_by_key(|(_, pod)| moved(pod))?;
+    let (uid, last) = left().max_by_key(|(_, pod)| last_change(pod))?;
     // Neither a pod from a scale-up nor a pod without the values counts as a replacement.
     let (_, wanted) = workload(observation)?;
     let have = ready(pods).filter(|pod| pod.seen.asks == Asks::Target).count();
     let is_missing = ready(pods).count() < wanted.min(run.started.eligible) || have < wanted.min(left().count());
-    is_missing.then_some(Waited { uid, there: 0, since: moved(last) })
+    is_missing.then_some(Waited { uid, there: 0, since: last_change(last) })
 }
 
 pub(super) fn look(
@@ -111,12 +111,12 @@ pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, observation: &Observ
     let (asked, waiting): (Vec<_>, Vec<_>) = there.partition(|(_, asked)| *asked);
     let leaving_ready = asked.iter().filter(|(view, _)| view.is_ready()).count();
     let mut away = Away { missing: wanted.saturating_sub(ready(pods).count()), leaving: asked.len(), leaving_ready };
-    let leaves = |(view, _): (&PodView, bool)| {
+    let evict_if_allowed = |(view, _): (&PodView, bool)| {
         let allowed = away.allows(view.is_ready(), policy.max_unavailable);
         allowed.then(|| {
             away.add(view.is_ready());
             Target { name: view.name.clone(), uid: view.uid.clone() }
         })
     };
-    waiting.into_iter().filter_map(leaves).collect()
+    waiting.into_iter().filter_map(evict_if_allowed).collect()
 }

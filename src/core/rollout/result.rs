@@ -50,22 +50,22 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let left = pods.iter().any(is_left) || rollout.adopting.lacks || !rollout.adopting.stays.is_empty();
     // Persistence was requested but failed.
     let adopts = rollout.run.adoption.is_some() || rollout.adopting.gives_up;
-    let is_kept = adopts || !rollout.run.started.policy.persist.is_none();
-    let unkept = is_kept && *conclusion == Conclusion::Ended(Ending::ValidatedWithoutPersistence);
+    let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
+    let persist_failed = wants_persistence && *conclusion == Conclusion::Ended(Ending::ValidatedWithoutPersistence);
     let exit = match &rollout.adopting.stop {
-        Some(stop) if unkept => exit_of(&Conclusion::Stopped(stop.clone()), left),
+        Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), left),
         _ => match rollout.run.startup.as_ref().filter(|_| validated) {
-            None | Some(StartupCheck::Passed) => exit_of(conclusion, left || unkept),
+            None | Some(StartupCheck::Passed) => exit_of(conclusion, left || persist_failed),
             Some(StartupCheck::Inconclusive { .. }) => Exit::Inconclusive,
             // The check was requested and never ran.
             Some(_) => Exit::DoneExcept,
         },
     };
     let (old_values, template) = old_values(rollout, conclusion, &pods, observation);
-    let again = rollout.displaced.as_ref().filter(|displaced| displaced.stands == Stands::Back);
-    let gives_again = again.is_some_and(|displaced| displaced.order.mode == Persist::Pods);
+    let restored_policy = rollout.displaced.as_ref().filter(|displaced| displaced.stands == Stands::Back);
+    let policy_sets_values = restored_policy.is_some_and(|displaced| displaced.order.mode == Persist::Pods);
     let born_with = match conclusion {
-        Conclusion::Ended(_) if gives_again => ContainerResources::new(),
+        Conclusion::Ended(_) if policy_sets_values => ContainerResources::new(),
         Conclusion::Ended(Ending::RolledBack { .. }) => template,
         Conclusion::Ended(Ending::ValidatedAwaitingPersistence)
             if rollout.run.started.policy.persist == Persist::Pods =>
@@ -91,7 +91,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         old_values,
         template_restored: rollout.adopting.is_back,
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
-        kept_again: again.map(|displaced| displaced.order.target.clone()).unwrap_or_default(),
+        kept_again: restored_policy.map(|displaced| displaced.order.target.clone()).unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
     }
 }
@@ -171,21 +171,21 @@ fn old_values(
     pods: &[PodResult],
     observation: &Observation<'_>,
 ) -> (Vec<OldValues>, ContainerResources) {
-    let (mut found, mut says) = (Vec::<OldValues>::new(), ContainerResources::new());
+    let (mut found, mut template_values) = (Vec::<OldValues>::new(), ContainerResources::new());
     let (Conclusion::Ended(Ending::RolledBack { .. }), WorkloadSighting::Present(_)) =
         (conclusion, observation.workload)
     else {
-        return (found, says);
+        return (found, template_values);
     };
     let template = current_template(rollout, observation);
     let template = template.iter().map(|(name, block)| (name.clone(), block.with_implied_requests()));
     let template = template.collect();
     let back = rollout.run.intents.values().zip(pods).filter(|(_, pod)| pod.is_back());
     for (baseline, count) in most_frequent(back.map(|(intent, _)| &*intent.baseline)) {
-        let born = born_with(&common(&baseline, &rollout.run.started.target), &template);
-        let values = common(&baseline, &born);
-        for (name, block) in &born {
-            says.entry(name.clone()).and_modify(|known| *known = known.overlaid(block)).or_insert(*block);
+        let in_template = born_with(&common(&baseline, &rollout.run.started.target), &template);
+        let values = common(&baseline, &in_template);
+        for (name, block) in &in_template {
+            template_values.entry(name.clone()).and_modify(|known| *known = known.overlaid(block)).or_insert(*block);
         }
         // Baselines may differ in keys that the recommendation does not set.
         if let Some(same) = found.iter_mut().find(|old| old.values == values) {
@@ -197,7 +197,7 @@ fn old_values(
         }
     }
     found.sort_by_key(|old| std::cmp::Reverse(old.pods));
-    (found, says)
+    (found, template_values)
 }
 
 fn next_commands(
@@ -218,10 +218,10 @@ fn next_commands(
         ) => Vec::new(),
         // Replacement pods lose the values, so suggest updating the template at its source.
         Conclusion::Ended(Ending::ValidatedWithoutPersistence) => {
-            let follows_nothing = rollout.workload.kind == WorkloadKind::ReplicaSet;
-            let keeps = if follows_nothing { "export" } else { "adopt" };
-            let keeps = if delivery.is_some() { "commit" } else { keeps };
-            vec![command(keeps), command("status"), command("rollback")]
+            let is_replica_set = rollout.workload.kind == WorkloadKind::ReplicaSet;
+            let persist_verb = if is_replica_set { "export" } else { "adopt" };
+            let persist_verb = if delivery.is_some() { "commit" } else { persist_verb };
+            vec![command(persist_verb), command("status"), command("rollback")]
         }
         Conclusion::Ended(Ending::RollbackIncomplete { .. } | Ending::Aborted { .. }) => {
             vec![command("status"), command("rollback")]
@@ -255,8 +255,8 @@ fn next_commands(
         }
         // The manifest must be reverted too; `adopt` can then apply it without replacing pods.
         Conclusion::Ended(Ending::RolledBack { cause: Cause::Asked { .. } }) if delivery.is_some() => {
-            let brings = delivery.map_or("", Delivery::command);
-            vec![history, format!("{} -- {brings}", command("adopt"))]
+            let deploy_command = delivery.map_or("", Delivery::command);
+            vec![history, format!("{} -- {deploy_command}", command("adopt"))]
         }
         // The restored values differ from the template, which the user may have meant to return to.
         Conclusion::Ended(Ending::RolledBack { cause: Cause::Asked { .. } }) if !born_with.is_empty() => {
@@ -308,8 +308,9 @@ fn replacements<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> i
 /// Existing pods that were ineligible. Pods of an older template are excluded on purpose and not listed.
 fn left_out<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl Iterator<Item = PodResult> + 'a {
     // Pods created from an adopted template already have the values.
-    let is_born = move |pod: &Pod| rollout.run.adoption.is_some() && pod.seen.asks == Asks::Target;
-    let barred = rollout.pods.iter().filter(move |(_, pod)| matches!(pod.stand, Stand::Barred { .. }) && !is_born(pod));
+    let has_values = move |pod: &Pod| rollout.run.adoption.is_some() && pod.seen.asks == Asks::Target;
+    let barred =
+        rollout.pods.iter().filter(move |(_, pod)| matches!(pod.stand, Stand::Barred { .. }) && !has_values(pod));
     barred.filter_map(|(uid, _)| {
         let (view, WorkloadSighting::Present(workload)) = (observation.pods.get(uid)?, observation.workload) else {
             return None;

@@ -60,29 +60,29 @@ pub(super) struct Sending {
     pub held: HeldBack,
 }
 
-/// `at_once` is the limit on concurrent requests.
+/// `concurrency` is the limit on concurrent requests.
 pub(super) fn next(
     run: &Run,
     pods: &BTreeMap<PodUid, Pod>,
     sum: &Sum,
-    at_once: usize,
+    concurrency: usize,
     observation: &Observation<'_>,
 ) -> Sending {
     let mut out = Sending::default();
     let policy = &run.started.policy;
-    let calls = at_once.saturating_sub(sum.sending);
-    let mut room = policy.max_in_flight.saturating_sub(sum.flying);
-    let mut turning = sum.turning;
-    if sum.due == 0 || calls == 0 || room == 0 && turning == 0 {
+    let request_slots = concurrency.saturating_sub(sum.sending);
+    let mut slots = policy.max_in_flight.saturating_sub(sum.flying);
+    let mut resends = sum.turning;
+    if sum.due == 0 || request_slots == 0 || slots == 0 && resends == 0 {
         return out;
     }
     // No restarts while an evicted pod awaits its replacement.
     let is_replacing = !run.is_rolling_back() && replace::waited(run, pods, observation).is_some();
-    let mut away = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.away) };
+    let mut restart_slots = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.away) };
     if run.is_rolling_back() {
         // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
         let rest = policy.max_unavailable.saturating_sub(replace::missing(run, pods, observation));
-        away = away.min(rest.max(usize::from(sum.away == 0)));
+        restart_slots = restart_slots.min(rest.max(usize::from(sum.away == 0)));
     }
     let mut budget = match &observation.budget {
         Budget::Unknown | Budget::Unreadable { .. } | Budget::Hopeless { .. } => 0,
@@ -90,19 +90,19 @@ pub(super) fn next(
         // The PDB still counts a pod that is about to restart as healthy.
         Budget::Limited { allowed, .. } => allowed.saturating_sub(sum.leaving),
     };
-    let mut crowd = Crowd::of(run, pods, observation);
+    let mut node_slots = Crowd::of(run, pods, observation);
     let template = observation.workload.own();
-    let mut fresh = sum.idle - sum.over;
+    let mut unpatched = sum.idle - sum.over;
     for (uid, pod, again) in in_turn(run, pods) {
-        if out.resizes.len() == calls || room == 0 && turning == 0 {
+        if out.resizes.len() == request_slots || slots == 0 && resends == 0 {
             break;
         }
-        let turns = pod.seen.busy;
-        if pod.is_idle() && fresh == 0 {
+        let is_resend = pod.seen.busy;
+        if pod.is_idle() && unpatched == 0 {
             continue;
         }
-        turning -= usize::from(turns);
-        if !turns && (room == 0 || !crowd.has_room(pod)) || again.is_some_and(|at| at > observation.steady) {
+        resends -= usize::from(is_resend);
+        if !is_resend && (slots == 0 || !node_slots.has_room(pod)) || again.is_some_and(|at| at > observation.steady) {
             continue;
         }
         let Some(view) = observation.pods.get(uid) else {
@@ -117,18 +117,18 @@ pub(super) fn next(
                 out.held.by_budget = true;
                 continue;
             }
-            if away == 0 {
+            if restart_slots == 0 {
                 out.held.by_unavailable = true;
                 continue;
             }
-            away -= 1;
+            restart_slots -= 1;
             budget -= 1;
         }
-        if !turns {
-            crowd.add(pod);
-            room -= 1;
+        if !is_resend {
+            node_slots.add(pod);
+            slots -= 1;
         }
-        fresh -= usize::from(pod.is_idle());
+        unpatched -= usize::from(pod.is_idle());
         out.resizes.push(Resize { restarts, ..Resize::new(view, changes, &template) });
     }
     out
@@ -136,8 +136,8 @@ pub(super) fn next(
 
 /// Adds this run's resizes in flight to `others`, by node. A Deferred resize does not occupy the kubelet.
 pub(super) fn flying(pods: &BTreeMap<PodUid, Pod>, others: BTreeMap<Arc<str>, usize>) -> BTreeMap<Arc<str>, usize> {
-    let waits = |pod: &Pod| matches!(pod.stand, Stand::Moving(ResizeState::Deferred(_)));
-    let flying = pods.values().filter(|pod| pod.is_flying() && !waits(pod));
+    let is_deferred = |pod: &Pod| matches!(pod.stand, Stand::Moving(ResizeState::Deferred(_)));
+    let flying = pods.values().filter(|pod| pod.is_flying() && !is_deferred(pod));
     flying.filter_map(|pod| pod.node.clone()).fold(others, |mut nodes, node| {
         *nodes.entry(node).or_default() += 1;
         nodes

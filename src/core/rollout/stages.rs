@@ -22,8 +22,8 @@ impl Rollout {
     /// Makes every stage transition that the observation allows.
     pub(super) fn proceed(&mut self, observation: &Observation<'_>, out: &mut Out) {
         // Pod failures no longer count once the run is validated, and a stopping process makes no decisions.
-        let is_judged = !self.run.is_rolling_back() && !matches!(self.run.stage, Stage::Persisting { .. });
-        if self.is_working() && is_judged {
+        let evaluates_pods = !self.run.is_rolling_back() && !matches!(self.run.stage, Stage::Persisting { .. });
+        if self.is_working() && evaluates_pods {
             let bad = self.sum.bad.as_ref().and_then(|uid| self.pods.get(uid));
             if let WorkloadSighting::Gone(message) = observation.workload {
                 self.roll_back(Cause::WorkloadGone { message: message.clone() }, observation, out);
@@ -84,12 +84,12 @@ impl Rollout {
         if let Some(changed) = self.replace(observation, out) {
             return changed;
         }
-        let Some(places) = self.take(step, observation, out) else { return true };
+        let Some(slots) = self.take(step, observation, out) else { return true };
         if self.sum.eligible() == 0 {
             return self.wait_for_pods(observation, out);
         }
         self.empty = None;
-        let is_full = self.sum.touched() >= places.wanted;
+        let is_full = self.sum.touched() >= slots.wanted;
         // A skipped pod frees its slot once it is restored.
         if self.sum.taken == 0 && is_full && self.sum.open == 0 {
             let message = "no pod is left to validate this step: all were skipped or changed by other clients";
@@ -113,24 +113,24 @@ impl Rollout {
     /// Returns `None` after starting a rollback because the step lost too many pods.
     fn take(&mut self, step: usize, observation: &Observation<'_>, out: &mut Out) -> Option<Places> {
         let share = choose::share(&self.run, step);
-        let places = Places::of(&self.run, step, &self.sum);
-        if places.missing == 0 {
-            return Some(places);
+        let slots = Places::of(&self.run, step, &self.sum);
+        if slots.missing == 0 {
+            return Some(slots);
         }
-        if places.keeps_losing {
+        if slots.keeps_losing {
             let message = format!("{} pods were lost before this step could validate the change", self.sum.lost);
             self.roll_back(Cause::NothingLeft { message }, observation, out);
             return None;
         }
-        let uids = choose::next(&self.run, &self.pods, places.missing);
+        let uids = choose::next(&self.run, &self.pods, slots.missing);
         if !uids.is_empty() {
             let eligible = self.sum.eligible();
-            let (entry, pods) = choose::taken(&self.run, step, places.wanted, &uids, observation.pods);
+            let (entry, pods) = choose::taken(&self.run, step, slots.wanted, &uids, observation.pods);
             self.record(out, entry, observation.now);
-            out.events.push(Event::StepStarted { step, share, wanted: places.wanted, eligible, pods });
+            out.events.push(Event::StepStarted { step, share, wanted: slots.wanted, eligible, pods });
             self.look_at(uids.into_iter().collect(), observation, out);
         }
-        Some(places)
+        Some(slots)
     }
 
     /// The generations that let a resumed run verify that these pods are unchanged.
@@ -146,9 +146,9 @@ impl Rollout {
         if let Some(changed) = self.refill(step, observation, out) {
             return changed;
         }
-        let begun = self.stage_since(since, observation);
+        let pause_start = self.stage_since(since, observation);
         let has_passed = self.run.steps.iter().any(|record| record.step == step && record.passed.is_some());
-        let is_over = out.limits.over(begun, self.run.started.policy.pause);
+        let is_over = out.limits.over(pause_start, self.run.started.policy.pause);
         let is_empty = !self.run.intents.values().any(|intent| intent.fate == Fate::Taken { step });
         let over = has_passed || is_empty || is_over;
         if !over || self.sum.ready < self.sum.taken {
@@ -196,8 +196,8 @@ impl Rollout {
             replace::Leaving::None => {
                 // All are replaced. If a replacement disappears later, its timeout starts then.
                 if self.run.started.policy.evicts() {
-                    let left = self.pods.values_mut().filter(|pod| pod.fate == Some(Fate::Evicted) && pod.is_gone());
-                    left.for_each(|pod| pod.since = observation.steady);
+                    let evicted = self.pods.values_mut().filter(|pod| pod.fate == Some(Fate::Evicted) && pod.is_gone());
+                    evicted.for_each(|pod| pod.since = observation.steady);
                 }
                 None
             }
@@ -223,8 +223,8 @@ impl Rollout {
     /// in the result.
     fn finish(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
         let last = self.run.started.policy.steps.shares().len() - 1;
-        let places = Places::of(&self.run, last, &self.sum);
-        if places.missing > 0 && self.sum.free > 0 {
+        let slots = Places::of(&self.run, last, &self.sum);
+        if slots.missing > 0 && self.sum.free > 0 {
             return self.take(last, observation, out).is_some();
         }
         let timeout = self.run.started.policy.resize_timeout;
@@ -273,14 +273,14 @@ impl Rollout {
     /// capacity and might be applied much later.
     pub(super) fn abort(&mut self, by: &str, observation: &Observation<'_>, out: &mut Out) {
         self.turn(observation, out);
-        let asks = |pod: &Pod| {
+        let has_pending_resize = |pod: &Pod| {
             let is_moving = matches!(pod.stand, Stand::Sent { .. } | Stand::Moving(_) | Stand::Bad(..));
             is_moving || pod.fate.is_some() && pod.seen.busy
         };
         let has_to_restore = self.run.adoption.is_some()
             || self.run.has_trial_pod
             || self.displaced.as_ref().is_some_and(Displaced::is_due);
-        if observation.blind.is_none() && !has_to_restore && !self.pods.values().any(asks) {
+        if observation.blind.is_none() && !has_to_restore && !self.pods.values().any(has_pending_resize) {
             self.pods.values_mut().filter(|pod| pod.fate.is_some()).for_each(Pod::stay);
             return self.end(Ending::Aborted { by: by.to_owned() }, observation.now, out);
         }
@@ -317,7 +317,7 @@ impl Rollout {
     }
 
     /// Whether the wait for replacements of evicted pods is over. On timeout, the last evicted pod is marked
-    /// NotRestored.
+    /// `NotRestored`.
     fn has_successors(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
         let Some(waited) = replace::waited(&self.run, &self.pods, observation) else { return true };
         let (uid, is_late) =
@@ -352,10 +352,10 @@ impl Rollout {
             }
             return false;
         };
-        let (ending, entry, told) = persist::outcome(self, kept);
+        let (ending, entry, notices) = persist::outcome(self, kept);
         self.end(ending, observation.now, out);
         out.entries.extend(entry);
-        out.events.extend(told);
+        out.events.extend(notices);
         true
     }
 }

@@ -134,20 +134,20 @@ pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
         startup: None,
         limits: Limits::at(observation.steady),
     };
-    let mut held = HeldBack::default();
+    let mut blockers = HeldBack::default();
     if !rollout.is_over() {
         rollout.startup.receive(observation);
-        let answered = rollout.hear(observation, &mut out);
+        let responded = rollout.hear(observation, &mut out);
         rollout.obey(observation, &mut out);
         if observation.blind.is_none() && !rollout.is_over() {
-            rollout.see(answered, observation, &mut out);
+            rollout.see(responded, observation, &mut out);
             rollout.check_stability(observation, &mut out);
             rollout.proceed(observation, &mut out);
-            held = rollout.send(observation, &mut out);
+            blockers = rollout.send(observation, &mut out);
         }
         rollout.stop_when_quiet(observation, &mut out);
     }
-    let waiting = waiting(&rollout, observation, &held);
+    let waiting = waiting(&rollout, observation, &blockers);
     let until =
         rollout.sum.until.into_iter().chain(out.limits.next()).filter(|until| *until > observation.steady).min();
     let mut effects = Vec::new();
@@ -155,7 +155,7 @@ pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
         effects.push(Effect::Record(out.entries));
     }
     effects.extend(out.resizes.into_iter().map(Effect::Resize));
-    effects.extend(held.by_budget.then_some(Effect::ReadBudgets));
+    effects.extend(blockers.by_budget.then_some(Effect::ReadBudgets));
     effects.extend(out.evictions.into_iter().map(Effect::Evict));
     effects.extend(out.questions.map(Effect::Ask));
     effects.extend(out.order.map(|order| Effect::Keep(Box::new(order))));
@@ -250,7 +250,7 @@ impl Rollout {
 
     /// Handles the resize responses and returns the affected pods.
     fn hear(&mut self, observation: &Observation<'_>, out: &mut Out) -> BTreeSet<PodUid> {
-        let mut answered = BTreeSet::new();
+        let mut responded = BTreeSet::new();
         for (uid, answer) in &observation.answers {
             if let ResizeAnswer::Forbidden { message } = answer {
                 self.stop(Stop::Refused { message: message.clone() }, observation);
@@ -270,13 +270,13 @@ impl Rollout {
             pod.until = Some(observation.steady);
             out.events.extend(self.told(uid, &pod, before.as_ref(), observation));
             self.pods.insert(uid.clone(), pod);
-            answered.insert(uid.clone());
+            responded.insert(uid.clone());
         }
-        if observation.blind.is_some() && !answered.is_empty() {
+        if observation.blind.is_some() && !responded.is_empty() {
             // Reconcile them as soon as the connection is back.
             self.sum.until = Some(observation.steady);
         }
-        answered
+        responded
     }
 
     /// The event for a pod whose user-visible state changed.
@@ -319,9 +319,9 @@ impl Rollout {
         self.stop(stop, observation);
     }
 
-    /// Reconciles the pods that changed, reached a deadline or are in `answered`, and records the pods that the run
+    /// Reconciles the pods that changed, reached a deadline or are in `responded`, and records the pods that the run
     /// excludes.
-    fn see(&mut self, answered: BTreeSet<PodUid>, observation: &Observation<'_>, out: &mut Out) {
+    fn see(&mut self, responded: BTreeSet<PodUid>, observation: &Observation<'_>, out: &mut Out) {
         let due = |(uid, pod): (&PodUid, &Pod)| {
             let is_due = pod.until.is_some_and(|until| until <= observation.steady);
             is_due.then(|| uid.clone())
@@ -333,7 +333,7 @@ impl Rollout {
             }
             Some(changed) => changed.clone(),
         };
-        uids.extend(answered);
+        uids.extend(responded);
         self.look_at(uids, observation, out);
     }
 
@@ -341,33 +341,33 @@ impl Rollout {
         if uids.is_empty() {
             return;
         }
-        let scene = Scene {
+        let reconciler = Scene {
             run: &self.run,
             workload: observation.workload,
             now: observation.steady,
             server_minor: self.server_minor,
         };
-        let mut left_alone =
+        let mut excluded =
             [(LeftAlone::Foreign, Vec::new()), (LeftAlone::Skipped, Vec::new()), (LeftAlone::Evicted, Vec::new())];
         for uid in uids {
             let view = observation.pods.get(&uid);
             let before = self.pods.get(&uid);
-            let Some(pod) = look::look(scene, &uid, view, before) else {
+            let Some(pod) = look::look(reconciler, &uid, view, before) else {
                 self.pods.remove(&uid);
                 continue;
             };
             out.events.extend(self.told(&uid, &pod, before.and_then(Pod::shown).as_ref(), observation));
             match (&pod.stand, pod.fate) {
                 (Stand::Foreign(_), Some(Fate::Foreign)) => {}
-                (Stand::Foreign(_), _) => left_alone[0].1.push(uid.clone()),
-                (Stand::Misfit { leaves: true, .. }, _) => left_alone[2].1.push(uid.clone()),
-                (Stand::Misfit { .. }, _) => left_alone[1].1.push(uid.clone()),
+                (Stand::Foreign(_), _) => excluded[0].1.push(uid.clone()),
+                (Stand::Misfit { leaves: true, .. }, _) => excluded[2].1.push(uid.clone()),
+                (Stand::Misfit { .. }, _) => excluded[1].1.push(uid.clone()),
                 _ => {}
             }
             self.pods.insert(uid, pod);
         }
         let mut again = BTreeSet::new();
-        for (why, pods) in left_alone.into_iter().filter(|(_, pods)| !pods.is_empty()) {
+        for (why, pods) in excluded.into_iter().filter(|(_, pods)| !pods.is_empty()) {
             again.extend(pods.iter().cloned());
             self.record(out, Entry::LeftAlone { why, pods }, observation.now);
         }
@@ -380,8 +380,8 @@ impl Rollout {
             return HeldBack::default();
         }
         let now = observation.steady;
-        let at_once = self.pace.at_once(now, &mut out.limits);
-        let sending = send::next(&self.run, &self.pods, &self.sum, at_once, observation);
+        let concurrency = self.pace.at_once(now, &mut out.limits);
+        let sending = send::next(&self.run, &self.pods, &self.sum, concurrency, observation);
         if let Some(why) = &sending.held.for_good {
             let message = format!("a pod would restart, and {why}");
             self.stop(Stop::Refused { message }, observation);
@@ -394,8 +394,8 @@ impl Rollout {
             pod.began.get_or_insert(now);
         }
         // Record the restart counts again, so that restarts from before the resize are not attributed to it.
-        let some = if self.sum.restarted > 0 { Some(&self.pods) } else { None };
-        let restarted = some.into_iter().flatten();
+        let candidates = if self.sum.restarted > 0 { Some(&self.pods) } else { None };
+        let restarted = candidates.into_iter().flatten();
         let restarted = restarted.filter(|(_, pod)| pod.seen.restarted && !matches!(pod.stand, Stand::Due { .. }));
         let restarted = restarted.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if let Stage::Stepping { step } = self.run.stage
@@ -407,17 +407,17 @@ impl Rollout {
                 self.pods.entry(uid.clone()).and_modify(|pod| pod.seen.restarted = false);
             }
         }
-        let leaving = replace::next(&self.run, &self.pods, observation);
-        for target in &leaving {
+        let to_evict = replace::next(&self.run, &self.pods, observation);
+        for target in &to_evict {
             if let Some(pod) = self.pods.get_mut(&target.uid) {
                 pod.asked = Some(now);
             }
         }
-        if !sending.resizes.is_empty() || !leaving.is_empty() {
+        if !sending.resizes.is_empty() || !to_evict.is_empty() {
             self.sum = Sum::of(&self.pods, &self.run);
         }
         out.resizes.extend(sending.resizes);
-        out.evictions.extend(leaving);
+        out.evictions.extend(to_evict);
         sending.held
     }
 

@@ -123,23 +123,23 @@ impl Sum {
             | Stand::Gone(_)
             | Stand::Foreign(_) => {}
         }
-        let there = !pod.is_gone();
+        let exists = !pod.is_gone();
         match pod.fate {
-            Some(Fate::Taken { .. }) if there => {
+            Some(Fate::Taken { .. }) if exists => {
                 self.taken += 1;
                 self.idle += usize::from(pod.is_idle());
                 self.ready += usize::from(matches!(pod.stand, Stand::There { unproven: None, .. }));
             }
             Some(Fate::Taken { step: taken }) => self.lost += usize::from(step == Some(taken) && !pod.seen.older),
-            Some(Fate::Skipped) => self.left += usize::from(there && !matches!(pod.stand, Stand::Back)),
+            Some(Fate::Skipped) => self.left += usize::from(exists && !matches!(pod.stand, Stand::Back)),
             Some(Fate::Foreign) if pod.is_reverted() => self.lost += 1,
-            Some(Fate::Evicted | Fate::Foreign) => self.left += usize::from(there),
+            Some(Fate::Evicted | Fate::Foreign) => self.left += usize::from(exists),
             Some(Fate::Released) | None => {}
         }
-        let (busy, is_due) = (pod.is_flying(), matches!(pod.stand, Stand::Due { .. }));
-        self.flying += usize::from(busy);
+        let (is_in_flight, is_due) = (pod.is_flying(), matches!(pod.stand, Stand::Due { .. }));
+        self.flying += usize::from(is_in_flight);
         self.due += usize::from(is_due);
-        self.turning += usize::from(busy && is_due);
+        self.turning += usize::from(is_in_flight && is_due);
         self.away += usize::from(pod.away);
         self.leaving += usize::from(pod.away && pod.seen.ready);
         self.restarted += usize::from(pod.seen.restarted);

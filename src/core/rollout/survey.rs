@@ -46,7 +46,7 @@ pub fn survey(
     observation: &Observation<'_>,
     ready_since: &BTreeMap<PodUid, Timestamp>,
 ) -> Survey {
-    let (ending, stuck) = if let Stage::Ended { ending, at, not_restored } = &run.stage {
+    let (ending, unrestored) = if let Stage::Ended { ending, at, not_restored } = &run.stage {
         (Some((ending.clone(), *at)), not_restored.clone())
     } else {
         (None, Vec::new())
@@ -56,14 +56,14 @@ pub fn survey(
         run.stage = stage_before(ending, &run);
     }
     let mut rollout = Rollout::new(workload, run, server_minor).after_runs_of(record);
-    let scene = Scene { run: &rollout.run, workload: observation.workload, now: observation.steady, server_minor };
+    let reconciler = Scene { run: &rollout.run, workload: observation.workload, now: observation.steady, server_minor };
     let uids = rollout.run.intents.keys().chain(observation.pods.keys()).collect::<BTreeSet<_>>();
     let is_aborted = matches!(ending, Some((Ending::Aborted { .. }, _)));
     let look = |uid: &PodUid| {
         let known = known(&rollout.run, uid, ready_since.get(uid), observation);
-        let mut pod = look_at(scene, uid, observation.pods.get(uid), known.as_ref())?;
+        let mut pod = look_at(reconciler, uid, observation.pods.get(uid), known.as_ref())?;
         let intent = rollout.run.intents.get(uid);
-        if matches!(pod.stand, Stand::Due { .. }) && intent.is_some_and(|intent| stuck.contains(&intent.name)) {
+        if matches!(pod.stand, Stand::Due { .. }) && intent.is_some_and(|intent| unrestored.contains(&intent.name)) {
             pod.stand = Stand::Kept("it could not be restored".into());
         }
         if is_aborted && intent.is_some_and(|intent| intent.fate != Fate::Foreign) {
@@ -100,8 +100,8 @@ pub fn survey(
 
 /// Ignores pod creations and deletions after the run ended.
 fn as_it_ended(mut result: RunResult, at: Timestamp, observation: &Observation<'_>) -> RunResult {
-    let born = |pod: &PodResult| observation.pods.get(&PodUid::new(&pod.uid)).and_then(|view| view.created_at);
-    result.pods.retain(|pod| born(pod).is_none_or(|born| born <= at));
+    let created = |pod: &PodResult| observation.pods.get(&PodUid::new(&pod.uid)).and_then(|view| view.created_at);
+    result.pods.retain(|pod| created(pod).is_none_or(|created| created <= at));
     if let Conclusion::Ended(Ending::RolledBack { .. }) = &result.conclusion {
         let gone = result.pods.iter_mut().filter(|pod| pod.state == PodState::Gone);
         gone.for_each(|pod| pod.state = PodState::Restored);
@@ -121,10 +121,10 @@ fn stage_before(ending: &Ending, run: &Run) -> Stage {
 /// The pod's known readiness: from the record if its step reached its target, otherwise from the previous call.
 fn known(run: &Run, uid: &PodUid, ready: Option<&Timestamp>, observation: &Observation<'_>) -> Option<Pod> {
     let intent = run.intents.get(uid)?;
-    let proven = step_of(run, intent).is_some_and(|step| step.at_target.is_some());
+    let was_at_target = step_of(run, intent).is_some_and(|step| step.at_target.is_some());
     let since = ready.map(|since| observation.steady.before(elapsed(*since, observation.now)));
-    let since = since.or(proven.then_some(observation.steady))?;
-    let there = Stand::There { ready: Some(since), unproven: (!proven).then_some(since) };
+    let since = since.or(was_at_target.then_some(observation.steady))?;
+    let there = Stand::There { ready: Some(since), unproven: (!was_at_target).then_some(since) };
     Some(Pod::new(Some(intent.fate), Aim::Target, there, since))
 }
 
@@ -132,8 +132,8 @@ fn known(run: &Run, uid: &PodUid, ready: Option<&Timestamp>, observation: &Obser
 /// resumed run counts from the resume, as its process does.
 fn as_recorded(run: &Run, uid: &PodUid, mut pod: Pod, observation: &Observation<'_>) -> Pod {
     let Some(intent) = run.intents.get(uid) else { return pod };
-    let undoing = if let Stage::RollingBack { since, .. } = &run.stage { Some(*since) } else { None };
-    let Some(start) = undoing.or_else(|| Some(step_of(run, intent)?.started)) else { return pod };
+    let rollback_start = if let Stage::RollingBack { since, .. } = &run.stage { Some(*since) } else { None };
+    let Some(start) = rollback_start.or_else(|| Some(step_of(run, intent)?.started)) else { return pod };
     let start = run.resumed.map_or(start, |resumed| resumed.max(start)).min(observation.now);
     let condition = observation.pods.get(uid).and_then(|view| view.resize_pending.as_ref()?.since);
     let is_deferred = pod.state() == Some(PodState::Deferred);
@@ -276,17 +276,20 @@ mod tests {
     #[test]
     fn a_deferred_wait_starts_at_the_kubelet_condition() {
         let mut pod = pod("25m");
-        let said = after(START, Duration::from_secs(40));
+        let deferred_at = after(START, Duration::from_secs(40));
         pod.resize_pending = Some(ResizeCondition {
             reason: "Deferred".into(),
             message: "no room".into(),
             observed_generation: Some(1),
-            since: Some(said),
+            since: Some(deferred_at),
         });
         let (state, waiting, _) = look(&run(Stage::Stepping { step: 0 }, false), pod);
         assert_eq!(state, PodState::Deferred);
         let waiting = waiting.unwrap();
-        assert_eq!((waiting.since, waiting.until), (said, Some(after(said, Policy::default().deferred_timeout))));
+        assert_eq!(
+            (waiting.since, waiting.until),
+            (deferred_at, Some(after(deferred_at, Policy::default().deferred_timeout)))
+        );
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::core::adopt::Progress;
 use crate::core::journal::Stage;
 use crate::core::time::after;
 
-pub(super) fn waiting(rollout: &Rollout, observation: &Observation<'_>, held: &HeldBack) -> Option<WaitingOn> {
+pub(super) fn waiting(rollout: &Rollout, observation: &Observation<'_>, blockers: &HeldBack) -> Option<WaitingOn> {
     let policy = &rollout.run.started.policy;
     match (&rollout.work, &observation.blind) {
         (Work::Over(_), _) => return None,
@@ -37,7 +37,7 @@ pub(super) fn waiting(rollout: &Rollout, observation: &Observation<'_>, held: &H
         let until = Some(observation.wall(since + policy.resize_timeout));
         return Some(WaitingOn { reason: WaitReason::NoPods, since: observation.wall(since), until });
     }
-    let slowest = || slowest(rollout, observation, held);
+    let slowest = || slowest(rollout, observation, blockers);
     match &rollout.run.stage {
         Stage::Pausing { since, .. } => {
             // Disconnected time does not count.
@@ -83,19 +83,19 @@ fn template(rollout: &Rollout, since: Timestamp) -> WaitingOn {
 }
 
 /// The wait of the most urgent pod.
-fn slowest(rollout: &Rollout, observation: &Observation<'_>, held: &HeldBack) -> Option<WaitingOn> {
+fn slowest(rollout: &Rollout, observation: &Observation<'_>, blockers: &HeldBack) -> Option<WaitingOn> {
     let (_, since, uid) = rollout.sum.slowest.as_ref()?;
     let (pod, name) = (rollout.pods.get(uid)?, rollout.run.intents.get(uid)?.name.clone());
     let pods = rollout.sum.waits;
     let policy = &rollout.run.started.policy;
     let (state, message) = pod.shown()?;
-    let is_held = held.by_unavailable || held.by_budget && observation.budget != Budget::Unknown;
+    let is_blocked = blockers.by_unavailable || blockers.by_budget && observation.budget != Budget::Unknown;
     let until = pod.until.map(|until| observation.wall(until));
     let restores = pod.aim != Aim::Target;
-    let reason = if state == PodState::Chosen && is_held {
+    let reason = if state == PodState::Chosen && is_blocked {
         let budget = if let Budget::Limited { name, .. } = &observation.budget { Some(name.clone()) } else { None };
         let unavailable = WaitReason::Unavailable { max_unavailable: policy.max_unavailable };
-        budget.filter(|_| held.by_budget).map_or(unavailable, |name| WaitReason::Budget { name })
+        budget.filter(|_| blockers.by_budget).map_or(unavailable, |name| WaitReason::Budget { name })
     } else if state == PodState::Deferred {
         WaitReason::Deferred { pods: rollout.sum.deferred, pod: name, message }
     } else if let Stand::There { ready: Some(_), .. } = pod.stand {
@@ -110,7 +110,7 @@ fn slowest(rollout: &Rollout, observation: &Observation<'_>, held: &HeldBack) ->
     Some(WaitingOn {
         reason,
         since: observation.wall(*since),
-        until: until.filter(|_| !is_held || state != PodState::Chosen),
+        until: until.filter(|_| !is_blocked || state != PodState::Chosen),
     })
 }
 

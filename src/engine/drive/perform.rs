@@ -102,14 +102,14 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         journal: &mut Journal,
         report: Report<'_>,
     ) -> Option<Result<Appended, StoreError>> {
-        let (now, store, mut told) = (self.by.clock.now(), self.by.store, None);
-        let tell = |on: WaitingOn| {
+        let (now, store, mut reported) = (self.by.clock.now(), self.by.store, None);
+        let report_wait = |on: WaitingOn| {
             report(now, &Event::Waiting { on: Some(on.clone()) });
-            told = Some(on);
+            reported = Some(on);
         };
-        let (mut others, mut asked) = (Vec::new(), None::<(Instant, Command)>);
+        let (mut others, mut requested) = (Vec::new(), None::<(Instant, Command)>);
         let written = {
-            let append = append_telling(journal, store, entries, now, tell);
+            let append = append_telling(journal, store, entries, now, report_wait);
             tokio::pin!(append);
             loop {
                 self.renew_when_due();
@@ -117,7 +117,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
                     biased;
                     written = &mut append => break Some(written),
                     Some(command) = self.commands.recv() => {
-                        asked.get_or_insert((Instant::now(), command));
+                        requested.get_or_insert((Instant::now(), command));
                     }
                     Some(input) = self.inputs.next(), if !self.inputs.is_empty() => match input {
                         Input::Renewed(hold, renewed) => self.note_renewed(hold, renewed),
@@ -126,19 +126,19 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
                     () = tokio::time::sleep(LOOK_EVERY) => {}
                 }
                 if let Some(passed) = self.deadline.take_if(|deadline| Instant::now() >= *deadline) {
-                    asked.get_or_insert((passed, Command::TimedOut));
+                    requested.get_or_insert((passed, Command::TimedOut));
                 }
-                let late = asked.as_ref().filter(|(at, _)| at.elapsed() >= LAST_ANSWER);
+                let late = requested.as_ref().filter(|(at, _)| at.elapsed() >= LAST_ANSWER);
                 self.stop = self.stop.take().or_else(|| late.and_then(|(_, command)| stop_of(command)));
                 if self.stop.is_some() {
                     break None;
                 }
             }
         };
-        if told.is_some() {
-            self.waiting = told;
+        if reported.is_some() {
+            self.waiting = reported;
         }
-        if let Some((_, command)) = asked {
+        if let Some((_, command)) = requested {
             self.command = Some(command);
         }
         for input in others {
@@ -161,8 +161,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
                 seen => break seen.ok().flatten(),
             }
         };
-        let there = seen.is_some_and(|workload| workload.uid == journal.subject.uid && !workload.terminating);
-        if !there {
+        let exists = seen.is_some_and(|workload| workload.uid == journal.subject.uid && !workload.terminating);
+        if !exists {
             self.note_vanished();
             return Ok(());
         }
@@ -214,8 +214,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         if let Some(workload) = self.sighting.known_workload()
             && self.allowance.asks()
         {
-            let (cluster, asked) = (self.by.cluster, Instant::now());
-            self.inputs.push(async move { Input::Budget(asked, cluster.budget(&workload).await.ok()) }.boxed());
+            let (cluster, requested) = (self.by.cluster, Instant::now());
+            self.inputs.push(async move { Input::Budget(requested, cluster.budget(&workload).await.ok()) }.boxed());
         }
     }
 
