@@ -1,7 +1,7 @@
-//! `kubectl kapr`: resizes the running pods of a workload in place, a few at a time, proves it, or undoes it exactly.
+//! `kubectl kapr` resizes the running pods of a workload in place as a canary, then keeps the values or rolls back.
 //!
-//! The modules in the direction of the arrows (docs/architecture.md): `commands` wires ports and calls `engine`; `engine`
-//! drives `core` against the ports `cluster`, `store` and `hook`; `render` reads the events that come out.
+//! Only [`main`] is a supported interface. The modules are public for this project's tests and benchmarks, and may
+//! change in any release. docs/architecture.md describes them.
 
 pub mod clock;
 pub mod cluster;
@@ -14,6 +14,7 @@ pub mod manifest;
 pub mod metrics;
 pub mod render;
 pub mod repository;
+pub mod sandbox;
 pub mod source;
 pub mod store;
 
@@ -21,10 +22,10 @@ use std::process::ExitCode;
 
 use crate::core::exit::Exit;
 
-/// Answers the shell when it asks for completions, otherwise runs the command line of this process.
+/// Runs the command line of this process, or answers a shell completion request.
 pub fn main() -> ExitCode {
     commands::completion::answer_shell(commands::command);
-    // The one TLS provider; whoever installed one before us is as good.
+    // Fails only if the embedding program has already installed a provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let cli = match commands::parse(std::env::args_os()) {
         Ok(cli) => cli,
@@ -48,14 +49,12 @@ pub fn main() -> ExitCode {
         Err(error) => {
             commands::session::tell(&error.render(commands::session::stderr_columns()));
             if tells_events {
-                // Nobody is left to tell when that fails.
                 let _ = commands::session::print(&error.event(clock::Clock::now(&clock::SystemClock::default())));
             }
             error.exit
         }
     };
-    // Requests that nobody waits for any more must not hold the process back.
+    // Do not wait for abandoned requests.
     runtime.shutdown_background();
     ExitCode::from(exit.code())
 }
-pub mod sandbox;

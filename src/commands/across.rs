@@ -1,4 +1,4 @@
-//! `status` and `history` of several clusters. One that does not answer, or does not have what was asked for, is named.
+//! `status` and `history` with `--contexts`. A cluster that fails is reported and skipped.
 
 use super::flags::{KubeFlags, OutputFlags};
 use super::fleet::ContextsArg;
@@ -54,13 +54,12 @@ async fn one_after_the_other(
     Ok(ended(failed, sessions)?.max(if is_partial { Exit::DoneExcept } else { Exit::Done }))
 }
 
-/// Names one cluster of several that failed.
 pub fn failed_in(session: &Session, error: &CommandError) {
     let context = session.connection.context.as_deref().unwrap_or_default();
     warn(&[format!("context {context}: {:#}", error.error)]);
 }
 
-/// What it comes to when so many of the clusters failed.
+/// Fails only if every cluster failed.
 pub fn ended(mut failed: Vec<CommandError>, sessions: &[Session]) -> CommandResult {
     match failed.pop() {
         None => Ok(Exit::Done),

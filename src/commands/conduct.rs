@@ -1,4 +1,4 @@
-//! Conducting a run from a command: reporter, ticks and signals around the operator.
+//! Executes one run, with its reporter and signal handling.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -30,68 +30,65 @@ use crate::metrics::Metrics;
 use crate::render::{evict, reporter};
 use crate::store::Stored;
 
-/// Looks at the record and says what to write first, or declines.
+/// Returns the first entries to record, or refuses, given the record as read under the lease.
 pub type Decide<'a> = Box<dyn Fn(&Record) -> CommandResult<Vec<Entry>> + Send + Sync + 'a>;
 
-/// What a command wants done.
+/// A run to execute.
 pub struct Task<'a> {
     pub workload: WorkloadView,
-    /// When it was looked at; `None`: it may have changed since.
+    /// When `workload` was read; `None` forces a new read.
     pub read_at: Option<Instant>,
-    /// The record as it was read with it.
+    /// The record as preflight read it.
     pub known: Option<Stored>,
-    /// What the person agreed to.
+    /// The user's answer to the prompt.
     pub agreed: Agreed,
     pub revision: Revision,
     pub decide: Decide<'a>,
-    /// Given to the machine at once: roll back, abort.
+    /// The first input of the state machine: roll back or abort.
     pub command: Option<Command>,
     pub timeout: Option<Duration>,
-    /// Where the analysis of the run asks.
     pub metrics: Option<Box<dyn Metrics>>,
-    /// Goes on beside the run and ends with it.
     pub beside: Option<Beside<'a>>,
 }
 
-/// Something that watches the world while a run is in flight.
+/// A background task that is cancelled when the run ends.
 pub type Beside<'a> = Box<dyn FnOnce(Running) -> BoxFuture<'a, ()> + Send + 'a>;
 
-/// A run as it can be reached from beside it.
+/// A background task's handle to its run.
 pub struct Running {
     commands: mpsc::UnboundedSender<Command>,
     screen: Screen,
 }
 
 impl Running {
-    /// Says something in the place where the run speaks.
+    /// Adds a notice to the run's output.
     pub fn notice(&self, message: String) {
         self.screen.tell(&Event::Notice { level: Level::Info, message });
     }
 
-    /// A run that has ended needs no command any more.
+    /// Does nothing if the run has ended.
     pub fn send(&self, command: Command) {
         let _ = self.commands.send(command);
     }
 }
 
-/// Where a run speaks, and through what others reach it while its workload is held.
+/// The parts of a run's environment that differ between a single run, a fleet and `adopt`.
 pub struct Stage<'a> {
     pub screen: Screen,
     pub door: &'a Door,
-    /// What the runs of this process have on their way together.
+    /// Resizes in flight across all runs of this process.
     pub traffic: Option<&'a Traffic>,
-    /// The signal that stops all runs of this process. A run that is alone listens for itself.
+    /// A signal shared by all runs of this process. Without it, the run installs its own handler.
     pub stop: Option<watch::Receiver<Option<i32>>>,
 }
 
-/// Runs to a conclusion and returns its exit code.
+/// Executes a single run and returns its exit code.
 pub async fn conduct(session: &Session, task: Task<'_>) -> CommandResult {
     let (screen, door) = (session.screen(reporter), Door::default());
     let result = conduct_on(session, task, Stage { screen, door: &door, traffic: None, stop: None }).await?;
     Ok(exit_of(result.exit_code))
 }
 
-/// The same for one of several.
 pub async fn conduct_on(session: &Session, task: Task<'_>, stage: Stage<'_>) -> CommandResult<RunResult> {
     let Stage { screen, door, traffic, stop } = stage;
     let (send, commands) = mpsc::unbounded_channel();
@@ -129,7 +126,7 @@ pub async fn conduct_on(session: &Session, task: Task<'_>, stage: Stage<'_>) -> 
         supersede: takes_over.then_some(task.revision),
     };
     let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
-    // A run is the largest future of the program; it lives on the heap.
+    // Boxed because it is the largest future of the program.
     let operating = Box::pin(operator.operate(intention, &mut events));
     let beside = async {
         if let Some(beside) = task.beside {
@@ -154,7 +151,6 @@ pub async fn conduct_on(session: &Session, task: Task<'_>, stage: Stage<'_>) -> 
     Ok(result)
 }
 
-/// The exit code that a result names.
 pub fn exit_of(code: u8) -> Exit {
     Exit::ALL.into_iter().find(|exit| exit.code() == code).unwrap_or(Exit::Unexpected)
 }
@@ -165,18 +161,18 @@ async fn pass_on(run: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<
     }
 }
 
-/// Asks the run to stop safely at the first signal. After the second one nothing here has to be saved: the record and the
-/// lease are in the cluster.
+/// Stops the run gracefully at the first signal, and exits at the second. That is safe because the record and the lease
+/// are in the cluster.
 async fn forward(run: mpsc::UnboundedSender<Command>, screen: Screen, workload: WorkloadRef) {
-    let message = "stopping: nothing new is started, requests in flight are let in; a second signal stops at once";
+    let message = "stopping after the requests in flight; a second signal stops at once";
     let notice = Event::Notice { level: Level::Info, message: message.to_owned() };
     let stop = move |signal| drop(run.send(Command::Interrupt { signal }));
     let (resume, rollback) = (command("resume", &workload), command("rollback", &workload));
-    let last_words = format!("stopped at once; go on with `{resume}`, undo with `{rollback}`");
-    signals::forward(screen, notice, stop, last_words).await;
+    let exit_message = format!("stopped at once; resume with `{resume}`, or undo with `{rollback}`");
+    signals::forward(screen, notice, stop, exit_message).await;
 }
 
-/// Pods that cannot be resized where they run leave beside the run; what stands in their way is told with it.
+/// Evicts pods that cannot be resized in place, in the background, and reports blockers in the run's output.
 fn leavers(session: &Session, screen: &Screen, namespace: &str) -> Leavers<KubeLifecycle> {
     let screen = screen.clone();
     Leavers {

@@ -1,4 +1,4 @@
-//! `kubectl kapr job`: what Kubernetes needs to roll a fleet out by itself.
+//! `kubectl kapr job`.
 
 use std::collections::BTreeSet;
 
@@ -24,27 +24,27 @@ use crate::manifest::job::FleetJob;
 
 /// Print a Job that rolls out many workloads from inside the cluster
 ///
-/// A `ServiceAccount` with the rights for it, the recommendations, and an Indexed Job with an index for each workload that
-/// has something to change. Give it to `kubectl apply -f -`, or keep it in git. The Job shows how many are done and which
-/// have failed; `kubectl kapr status -A` shows where each stands. Changes nothing.
+/// Prints a `ServiceAccount` with its permissions, the recommendations, and an Indexed Job with one index per workload
+/// to change. Pipe it to `kubectl apply -f -`, or keep it in git. The Job counts completed and failed workloads, and
+/// `kubectl kapr status -A` shows the state of each. Changes nothing.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = super::examples::JOB)]
 pub struct JobArgs {
     #[command(flatten)]
     pub wanted: WantedArgs,
-    /// Work on so many workloads at once; auto takes a tenth of them
+    /// The number of workloads to process concurrently; auto is a tenth of them
     #[arg(long, help_heading = super::flags::OWN, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,
-    /// End the Job once more workloads than this have failed; refused ones, and those done except for some pods, count too
+    /// End the Job once more workloads than this have failed; refused and partially resized ones count too
     #[arg(long, help_heading = super::flags::OWN, value_name = "N|P%", default_value = "0")]
     pub max_failed: MaxFailed,
-    /// The image with this program, as the nodes can pull it (release/image makes one)
+    /// A kapr image that the nodes can pull (release/image builds one)
     #[arg(long, help_heading = super::flags::OWN, value_name = "IMAGE", default_value = concat!("kubectl-kapr:", env!("CARGO_PKG_VERSION")))]
     pub image: String,
-    /// The name of the Job; without it, one that stays the same as long as the recommendations do
+    /// The name of the Job; by default it is derived from the recommendations and flags
     #[arg(long, help_heading = super::flags::OWN, value_name = "NAME")]
     pub name: Option<String>,
-    /// Why, for the records
+    /// A reason to store with each run
     #[arg(long, help_heading = super::flags::OWN, value_name = "TEXT")]
     pub reason: Option<String>,
 }
@@ -61,7 +61,7 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let (all, left_out) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
     warn(&left_out);
     if all.is_empty() {
-        return Err(CommandError::refused("no workload has something to change: there is nothing for a Job to do"));
+        return Err(CommandError::refused("no workload needs a change, so there is nothing for a Job to do"));
     }
     let recommendations = all.iter().map(document).collect::<CommandResult<Vec<_>>>()?;
     let max_failed = args.max_failed.of(all.len()).min(all.len());
@@ -94,14 +94,13 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// The recommendation with its settings, as a file of it.
+/// A Recommendation document with all of its settings.
 fn document(decided: &Decided) -> CommandResult<serde_json::Value> {
     let (policy, workload) = (&decided.policy, &decided.recommendation.workload);
     if policy.queries_prometheus() && policy.analysis.prometheus.is_bound_here() {
-        let sentence = format!(
-            "{workload}: the way to Prometheus needs files or passwords of this machine, which a Job does not have"
-        );
-        return Err(CommandError::refused(sentence).hint("--prometheus-service asks through the API server"));
+        let sentence =
+            format!("{workload}: the Prometheus settings use local files or passwords, which a Job does not have");
+        return Err(CommandError::refused(sentence).hint("--prometheus-service connects through the API server"));
     }
     let mut document = Export { recommendation: &decided.recommendation, template: None, about: &[] }.document();
     document["spec"]["policy"] =
@@ -109,7 +108,7 @@ fn document(decided: &Decided) -> CommandResult<serde_json::Value> {
     Ok(document)
 }
 
-/// The rights that these runs need, and no others.
+/// The minimal RBAC objects for these runs.
 fn grants(all: &[Decided], account: &str) -> String {
     let purposes_of = |decided: &Decided| {
         let policy = &decided.policy;

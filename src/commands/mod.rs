@@ -1,5 +1,5 @@
-//! One file for each command: its arguments (the help text is their doc comment) and its `run`.
-//! May not: decide anything about the domain.
+//! The command line: one module per command, with its arguments and its `run`. Doc comments on arguments are the help
+//! text.
 
 mod across;
 pub mod adopt;
@@ -73,7 +73,7 @@ use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 use crate::source::Here;
 
-/// Resize the running pods of a workload in place, a few at a time; prove it, or undo it exactly
+/// Resize running pods in place as a canary, then keep the validated values or roll back
 #[derive(Parser, Debug)]
 #[command(
     name = "kubectl-kapr",
@@ -127,7 +127,7 @@ pub enum Command {
 }
 
 impl Cli {
-    /// Whether a program reads a line for each event, and waits for the last one.
+    /// Whether the command prints a JSON event stream, which must end with an event even on error.
     pub fn tells_events(&self) -> bool {
         let is_work = matches!(
             self.command,
@@ -155,12 +155,12 @@ impl Command {
     }
 }
 
-/// The whole command tree, with its help: for this process, for completion and for the generated references.
+/// The command tree with its help, for parsing, completion and the generated reference.
 pub fn command() -> clap::Command {
     help::shaped(Cli::command())
 }
 
-/// Reads the words of a command line, the program's name first.
+/// Parses a command line that starts with the program name.
 pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cli, clap::Error> {
     let words = words.into_iter().map(Into::into).collect::<Vec<_>>();
     let read = |words: &[OsString]| {
@@ -175,7 +175,6 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
     }
 }
 
-/// Runs one command line.
 pub async fn run(cli: Cli) -> CommandResult {
     let Cli { command, mut kube, output } = cli;
     kube.is_read_only = command.is_read_only();
@@ -230,8 +229,8 @@ pub async fn run(cli: Cli) -> CommandResult {
     }
 }
 
-/// Where a recommendation is read without a cluster: the namespace is that of `-n`, else of the kubeconfig if there is one, else
-/// `default`. A kubeconfig that cannot be read is an error: the revision of another namespace is another one.
+/// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. An unreadable
+/// kubeconfig is an error, because the namespace is part of the revision.
 pub fn here(kube: &KubeFlags) -> CommandResult<Here> {
     use crate::cluster::environment::Environment;
     use crate::cluster::kubeconfig::{choose, load};
@@ -241,7 +240,7 @@ pub fn here(kube: &KubeFlags) -> CommandResult<Here> {
     let chosen = match load(&options, &Environment::from_process()).map(|loaded| choose(&loaded, &options)) {
         Err(error) if is_needed => return Err(error.into()),
         Ok(Err(error)) if is_needed && named => return Err(error.into()),
-        // Nothing is chosen there, and nothing has to be.
+        // The kubeconfig is optional here.
         read => read.ok().and_then(Result::ok),
     };
     let of_context = || chosen.as_ref().and_then(|chosen| chosen.namespace.clone());

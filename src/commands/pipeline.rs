@@ -101,7 +101,7 @@ impl Clusters {
 }
 
 pub fn warn_skipped(context: Option<&str>, error: &CommandError) {
-    warn(&[format!("context {} is left out: {:#}", context.unwrap_or("none"), error.error)]);
+    warn(&[format!("skipped context {}: {:#}", context.unwrap_or("none"), error.error)]);
 }
 
 /// One operation on one workload in one cluster.

@@ -1,4 +1,4 @@
-//! What every command against a cluster starts with: the connection, the ports, who we are, and where output goes.
+//! The connection, clients, identity and output streams of a command.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
@@ -28,7 +28,6 @@ use crate::render::{Reporter, Streams, live};
 use crate::source::Here;
 use crate::store::{KubeStore, StoreError, Subject};
 
-/// A connected command.
 pub struct Session {
     pub connection: Connection,
     pub cluster: KubeCluster,
@@ -42,9 +41,9 @@ pub struct Session {
     pub is_read_only: bool,
     /// `--field-manager`.
     pub field_manager: String,
-    /// What several runs in this cluster have on their way together.
+    /// Resizes in flight across all runs in this cluster.
     pub traffic: Traffic,
-    /// The cluster is part of this process, as in `demo`: what is left of a run when it ends is nothing.
+    /// The cluster runs inside this process, as in `demo`, so an interrupted run cannot be resumed.
     pub is_embedded: bool,
     terminal: Terminal,
 }
@@ -52,24 +51,24 @@ pub struct Session {
 /// From this verbosity on each request is logged, as with kubectl.
 const TRACE_FROM: u8 = 6;
 
-/// In a terminal that is narrower than this, it may break the lines itself.
+/// The minimum width for wrapping. A narrower terminal wraps the lines itself.
 const NARROW: usize = 40;
 
-/// So many workloads of one namespace are worth a look at all of its pods.
+/// The number of workloads from which shared informers are cheaper than a watch for each.
 const MANY: usize = 20;
 
-/// Somebody who writes all the time could keep us from it for ever.
+/// Bounds the retries on write conflicts.
 const TRIES: usize = 10;
 
 impl Session {
-    /// Connects as the flags say and asks the server for its version.
+    /// Connects and reads the server version.
     pub async fn open(kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Self> {
         progress::during(Self::mode_of(output), "connecting", None, Self::connect(kube, output, verb)).await
     }
 
     async fn connect(kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Self> {
         let unknown = || "unknown".to_owned();
-        // A container often has no list of users.
+        // A container often has no passwd entry.
         let user = whoami::username().ok().or_else(|| std::env::var("USER").ok()).unwrap_or_else(unknown);
         let host = whoami::hostname().unwrap_or_else(|_| unknown());
         let holder = Holder::new(&user, &host);
@@ -101,13 +100,12 @@ impl Session {
         })
     }
 
-    /// Where recommendations are read.
+    /// The default namespace and context for loading recommendations.
     pub fn here(&self) -> Here {
         let Connection { namespace, context, .. } = &self.connection;
         Here { namespace: namespace.clone(), is_given: self.is_namespace_given, context: context.clone() }
     }
 
-    /// What is asked before a run.
     pub fn before(&self) -> Before<'_> {
         Before {
             connection: &self.connection,
@@ -121,7 +119,7 @@ impl Session {
         }
     }
 
-    /// What there is in a cluster or namespace with many of these workloads is looked at once for all of them.
+    /// Starts shared informers for the cluster, and for each namespace, that has many of these workloads.
     pub fn gather<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
         let mut counts = BTreeMap::<&str, usize>::new();
         for workload in workloads {
@@ -141,18 +139,17 @@ impl Session {
         Ok(self.before().find(reference).await?)
     }
 
-    /// The workload, or a refusal that names it.
+    /// Fails if the workload does not exist.
     pub async fn workload(&self, reference: &WorkloadRef) -> CommandResult<WorkloadView> {
         Ok(self.before().workload(reference).await?)
     }
 
-    /// The record of a workload.
     pub async fn journal(&self, workload: &WorkloadView) -> Result<Journal, StoreError> {
         Journal::open(&self.store, Subject::of(workload), &self.holder.operator).await
     }
 
-    /// Writes what anybody may write, also while an operator is at work. `entry` decides what, anew for each try;
-    /// `None`: there is nothing to write.
+    /// Appends an entry that needs no lease. `entry` is called again after each conflict, and returns `None` to write
+    /// nothing.
     pub async fn note(
         &self,
         workload: &WorkloadView,
@@ -166,7 +163,7 @@ impl Session {
                 return Ok(());
             }
         }
-        let sentence = format!("the record of {} is being written all the time; try again", workload.reference);
+        let sentence = format!("the record of {} keeps changing; try again", workload.reference);
         Err(CommandError::say(Exit::Unexpected, sentence))
     }
 
@@ -180,7 +177,7 @@ impl Session {
         Err(CommandError::refused(sentence))
     }
 
-    /// How this process shows a run, from its flags and surroundings.
+    /// The output mode, from the flags and the environment.
     pub fn mode(&self) -> Mode {
         Self::mode_of(&self.output)
     }
@@ -201,7 +198,6 @@ impl Session {
         resolve(around, output.progress, format, output.color)
     }
 
-    /// Where a run speaks, with the reporter for its kind of events.
     pub fn screen<E: 'static>(&self, reporter: fn(Mode, Streams) -> Box<dyn Reporter<E>>) -> Screen<E> {
         Screen::new(reporter(self.mode(), self.streams()), self.clock).embedded(self.is_embedded)
     }
@@ -230,44 +226,43 @@ fn hooks(level: u8, terminal: Terminal) -> Hooks {
     Hooks { warning: Some(warning), request, plugin: Some(plugin) }
 }
 
-/// How far the API server's clock can be told from the time of one answer.
+/// The precision of the clock skew that one response gives.
 const CERTAINTY: SignedDuration = SignedDuration::from_secs(3);
 
-/// For times that the API server compares with its own. A process that runs for days follows a clock that is set meanwhile.
+/// The API server's time, for timestamps that it validates. Tracks clock changes in a long-running process.
 #[derive(Clone)]
 pub struct ServerClock(pub Connection);
 
 impl Clock for ServerClock {
     fn now(&self) -> Timestamp {
-        // A time ahead of the server's is refused, and a difference that a slow answer explains is none.
+        // The server rejects future timestamps, and a small skew may only be latency.
         let skew = self.0.clock_skew().filter(|skew| skew.abs() >= CERTAINTY);
         SystemClock { correction: skew.unwrap_or_default() }.now()
     }
 }
 
-/// One text for stderr; nobody is left to tell when that fails.
+/// Writes to stderr, ignoring errors.
 pub fn tell(text: &str) {
     progress::suspend(|| drop(io::stderr().write_all(text.as_bytes())));
 }
 
-/// What stops nothing, for stderr.
 pub fn warn(warnings: &[String]) {
     for warning in warnings {
         say(&format!("Warning: {}\n", crate::render::text::clean(warning)));
     }
 }
 
-/// Sentences for stderr: a terminal gets them in lines of its width, a log as they are.
+/// Writes to stderr, wrapped if it is a terminal.
 pub fn say(text: &str) {
     tell(&crate::render::text::flow(text, stderr_columns()));
 }
 
-/// Columns of the terminal behind stderr; no limit where there is none.
+/// The width of the terminal on stderr, or `usize::MAX`.
 pub fn stderr_columns() -> usize {
     crate::render::live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(NARROW))
 }
 
-/// A result for stdout. A reader that went away has read enough.
+/// Writes to stdout. A closed pipe is not an error.
 pub fn print(text: &str) -> CommandResult<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {

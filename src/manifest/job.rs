@@ -1,34 +1,30 @@
-//! What Kubernetes needs to do a fleet by itself: an Indexed Job with a recommendation for each index.
+//! The manifests of `job`: an Indexed Job with one recommendation per index.
 
 use serde_json::{Value as Json, json};
 
 use super::export::yaml;
 use crate::core::exit::Exit;
 
-/// The fleet as a Job.
 #[derive(Clone, Debug)]
 pub struct FleetJob<'a> {
     pub name: &'a str,
     pub namespace: &'a str,
     pub image: &'a str,
-    /// Workloads at once.
     pub parallel: usize,
-    /// So many may fail.
     pub max_failed: usize,
-    /// Why, for the records.
     pub reason: Option<&'a str>,
-    /// The recommendations, in the order in which they begin.
+    /// In execution order.
     pub recommendations: Vec<Json>,
 }
 
 /// `kubectl apply` copies a ConfigMap, as JSON, into an annotation of at most 256 KiB.
 const MAX_DATA_BYTES: usize = 240_000;
-/// Where the recommendations are in the container.
+/// The mount path of the recommendations.
 const FOLDER: &str = "/fleet";
-/// How often a workload is tried again after an accident, such as a node that died.
+/// Retries per workload after an unexpected failure, such as a lost node.
 const TRIES: usize = 6;
 
-/// Ends that another try would not change: the next one would be refused, or has to be decided by a person.
+/// Exit codes for which a retry would be refused, or needs a human decision.
 const FINAL: [Exit; 7] = [
     Exit::Usage,
     Exit::RolledBack,
@@ -40,7 +36,7 @@ const FINAL: [Exit; 7] = [
 ];
 
 impl FleetJob<'_> {
-    /// The objects, without the rights of their `ServiceAccount`.
+    /// The objects, without the RBAC rules of their `ServiceAccount`.
     pub fn yaml(&self) -> String {
         let maps = self.config_maps();
         let names = maps.iter().map(|map| map["metadata"]["name"].clone()).collect::<Vec<_>>();
@@ -95,7 +91,7 @@ impl FleetJob<'_> {
                 "maxFailedIndexes": self.max_failed,
                 "podFailurePolicy": {"rules": [
                     {"action": "FailIndex", "onExitCodes": codes(&FINAL)},
-                    // A pod that was deleted or had to leave: the next one goes on where it stopped.
+                    // After a deletion or eviction, the next pod resumes the run.
                     {"action": "Ignore", "onExitCodes": codes(&[Exit::Interrupted, Exit::Terminated])},
                     {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]},
                 ]},
@@ -114,7 +110,7 @@ impl FleetJob<'_> {
                             "name": "kapr",
                             "image": self.image,
                             "args": args,
-                            // The name in the records; the pod's follows it.
+                            // The user name in the records, which is followed by the pod name.
                             "env": [{"name": "USER", "value": "job"}],
                             "terminationMessagePolicy": "FallbackToLogsOnError",
                             "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"memory": "256Mi"}},

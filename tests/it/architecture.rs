@@ -1,28 +1,24 @@
-//! The arrows of docs/architecture.md and the rules of the house, read from the source text. A breach names the file,
-//! the line and the rule.
+//! Checks the dependency rules of docs/architecture.md and the conventions of CONTRIBUTING.md against the source text.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Which rooms of the crate the files of a room may import besides their own.
-const ARROWS: &[(&str, &[&str])] = &[
+/// The top-level modules that each one may import.
+const LAYERS: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("clock", &["core"]),
     ("render", &["core"]),
     ("source", &["core"]),
-    // Its complaints have the form of those about recommendations.
+    // Shares the diagnostics of `source`.
     ("manifest", &["core", "source"]),
-    // It changes manifests, and complains as they do.
     ("repository", &["core", "manifest", "source"]),
     ("cluster", &["core"]),
-    // The store reaches the API server through the connection that `cluster` makes.
+    // `store` and `metrics` use the connection from `cluster`.
     ("store", &["core", "cluster"]),
-    // Into the cluster it goes through the same connection.
     ("metrics", &["core", "cluster"]),
-    // What a responder runs: a command or an address, told about the pod in the core's words.
     ("hook", &["core"]),
     ("engine", &["core", "cluster", "store", "metrics", "hook", "clock"]),
-    // An opinion of its own about what Kubernetes does: what it shared with us it could not contradict.
+    // Shares no code with the product, so that it cannot share its mistakes.
     ("sandbox", &[]),
     ("error", &["core", "cluster", "store", "metrics", "engine", "source", "repository", "render"]),
     (
@@ -47,7 +43,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("main", &[]),
 ];
 
-/// Words that may stand in the code of the named rooms only, with the reason.
+/// Identifiers that only the listed modules may use, with the reason.
 const ONLY_IN: &[(&str, &[&str], &str)] = &[
     ("kube::", &["cluster", "store", "sandbox"], "kube's types stay behind the ports"),
     ("k8s_openapi", &["cluster", "store", "sandbox"], "Kubernetes' types stay behind the ports"),
@@ -57,7 +53,7 @@ const ONLY_IN: &[(&str, &[&str], &str)] = &[
     ("std::env::var", &["cluster", "commands"], "the environment is read at the edge and handed in"),
 ];
 
-/// Words that may not stand in the code of a room.
+/// Identifiers that a module must not use.
 const NEVER_IN: &[(&str, &[&str], &str)] = &[
     (
         "core",
@@ -91,24 +87,24 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
     ("source", &["Timestamp::now", "SystemTime"], "a recommendation does not depend on when it is read"),
 ];
 
-/// Words that may stand nowhere.
+/// Text that is banned everywhere.
 const NEVER: &[(&str, &str)] = &[
     ("#[allow(", "say #[expect(lint, reason = …)]"),
     ("#![allow(", "say #![expect(lint, reason = …)]"),
     ("todo!(", "finish it, or leave it out and say so in the documents"),
     ("unimplemented!(", "finish it, or leave it out and say so in the documents"),
-    ("dbg!(", "left over from a search"),
-    ("crate::{", "one import for each room, so that the arrows can be read"),
+    ("dbg!(", "left over from debugging"),
+    ("crate::{", "one import for each layer, so that this test can read them"),
 ];
 
-/// A file that is longer has more than one subject.
-const MOST_LINES: usize = 500;
+/// A longer file usually has more than one job.
+const MAX_LINES: usize = 500;
 
-/// How far above a sleep the loop that it belongs to may begin.
+/// The maximum distance, in lines, from a sleep up to its polling loop.
 const LOOP_WITHIN: usize = 40;
 
-/// Names that say nothing about what is inside.
-const EMPTY_NAMES: &[&str] = &["utils", "util", "helpers", "helper", "common", "misc", "manager", "imp"];
+/// File names that do not predict the content.
+const VAGUE_NAMES: &[&str] = &["utils", "util", "helpers", "helper", "common", "misc", "manager", "imp"];
 
 struct Source {
     path: PathBuf,
@@ -117,7 +113,7 @@ struct Source {
 
 impl Source {
     /// The first folder or file below `src`; `None` for tests.
-    fn room(&self) -> Option<&str> {
+    fn layer(&self) -> Option<&str> {
         let below = self.path.strip_prefix("src").ok()?;
         let first = below.iter().next()?.to_str()?;
         Some(first.strip_suffix(".rs").unwrap_or(first))
@@ -128,7 +124,7 @@ impl Source {
         self.text.lines().enumerate().map(|(index, line)| (index + 1, line.split("//").next().unwrap_or_default()))
     }
 
-    fn breach(&self, line: usize, rule: impl std::fmt::Display) -> String {
+    fn violation(&self, line: usize, rule: impl std::fmt::Display) -> String {
         format!("{}:{line}: {rule}", self.path.display())
     }
 }
@@ -153,19 +149,19 @@ fn sources() -> Vec<Source> {
     found
 }
 
-/// Whether `word` stands in `line` and is not the end of a longer name.
+/// Whether `line` contains `word` as a whole identifier.
 fn has_word(line: &str, word: &str) -> bool {
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
     line.match_indices(word).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         let after = line[at + word.len()..].chars().next();
         let begins_earlier = before.is_some_and(is_name);
-        let goes_on = word.ends_with(is_name) && after.is_some_and(is_name);
-        !begins_earlier && !goes_on
+        let ends_later = word.ends_with(is_name) && after.is_some_and(is_name);
+        !begins_earlier && !ends_later
     })
 }
 
-/// The rooms that a line imports: `crate::ROOM`.
+/// The top-level modules that a line refers to as `crate::MODULE`.
 fn imported(line: &str) -> impl Iterator<Item = &str> {
     line.match_indices("crate::").map(move |(at, word)| {
         let rest = &line[at + word.len()..];
@@ -173,97 +169,99 @@ fn imported(line: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Files below `tests/it/architecture.rs` itself are left out where the rule's own words would be found.
+/// This file contains the banned text itself.
 fn is_this_file(source: &Source) -> bool {
     source.path == Path::new("tests/it/architecture.rs")
 }
 
-fn expect_none(breaches: &[String]) {
-    assert!(breaches.is_empty(), "{} breaches\n{}\n", breaches.len(), breaches.join("\n"));
+fn expect_none(violations: &[String]) {
+    assert!(violations.is_empty(), "{} violations\n{}\n", violations.len(), violations.join("\n"));
 }
 
 #[test]
-fn imports_follow_the_arrows() {
-    let mut breaches = Vec::new();
+fn imports_follow_the_layers() {
+    let mut violations = Vec::new();
     for source in sources() {
-        let Some(room) = source.room() else { continue };
-        let Some((_, allowed)) = ARROWS.iter().find(|(name, _)| *name == room) else {
-            breaches
-                .push(source.breach(1, format!("`{room}` has no arrows yet: add it to docs/architecture.md and here")));
+        let Some(layer) = source.layer() else { continue };
+        let Some((_, allowed)) = LAYERS.iter().find(|(name, _)| *name == layer) else {
+            violations.push(
+                source
+                    .violation(1, format!("`{layer}` has no dependency rule: add it to docs/architecture.md and here")),
+            );
             continue;
         };
         for (line, code) in source.code() {
-            for other in imported(code).filter(|other| *other != room && !allowed.contains(other)) {
-                // Items of lib.rs itself, such as a macro, are no room.
-                if ARROWS.iter().any(|(name, _)| *name == other) {
-                    breaches.push(source.breach(line, format!("{room} may not import {other}")));
+            for other in imported(code).filter(|other| *other != layer && !allowed.contains(other)) {
+                // Skip items of lib.rs itself, such as macros.
+                if LAYERS.iter().any(|(name, _)| *name == other) {
+                    violations.push(source.violation(line, format!("{layer} may not import {other}")));
                 }
             }
         }
     }
-    expect_none(&breaches);
+    expect_none(&violations);
 }
 
 #[test]
-fn libraries_stay_in_their_rooms() {
-    let mut breaches = Vec::new();
+fn libraries_stay_in_their_layers() {
+    let mut violations = Vec::new();
     for source in sources() {
-        let Some(room) = source.room() else { continue };
+        let Some(layer) = source.layer() else { continue };
         for (line, code) in source.code() {
-            for (word, rooms, why) in ONLY_IN {
-                if !rooms.contains(&room) && has_word(code, word) {
-                    breaches.push(source.breach(line, format!("`{word}` in {room}: {why}")));
+            for (word, layers, why) in ONLY_IN {
+                if !layers.contains(&layer) && has_word(code, word) {
+                    violations.push(source.violation(line, format!("`{word}` in {layer}: {why}")));
                 }
             }
-            for (_, words, why) in NEVER_IN.iter().filter(|(name, ..)| *name == room) {
+            for (_, words, why) in NEVER_IN.iter().filter(|(name, ..)| *name == layer) {
                 for word in words.iter().filter(|word| has_word(code, word)) {
-                    breaches.push(source.breach(line, format!("`{word}` in {room}: {why}")));
+                    violations.push(source.violation(line, format!("`{word}` in {layer}: {why}")));
                 }
             }
         }
     }
-    expect_none(&breaches);
+    expect_none(&violations);
 }
 
 #[test]
-fn files_say_what_they_are_and_stay_readable() {
-    let mut breaches = Vec::new();
+fn files_have_a_header_a_clear_name_and_a_bounded_size() {
+    let mut violations = Vec::new();
     for source in sources() {
         if !source.text.starts_with("//!") {
-            breaches.push(source.breach(1, "begins with `//!`: what lives here, and what may not"));
+            violations.push(source.violation(1, "add a `//!` header"));
         }
         let lines = source.text.lines().count();
-        if lines > MOST_LINES {
-            breaches.push(source.breach(lines, format!("{lines} lines, more than {MOST_LINES}")));
+        if lines > MAX_LINES {
+            violations.push(source.violation(lines, format!("{lines} lines, more than {MAX_LINES}")));
         }
         let stem = source.path.file_stem().unwrap().to_str().unwrap();
-        if EMPTY_NAMES.contains(&stem) {
-            breaches.push(source.breach(1, format!("`{stem}` says nothing: name the file after its main thing")));
+        if VAGUE_NAMES.contains(&stem) {
+            violations.push(source.violation(1, format!("`{stem}` says nothing: name the file after its main thing")));
         }
     }
-    expect_none(&breaches);
+    expect_none(&violations);
 }
 
 #[test]
-fn nothing_is_left_lying_about() {
-    let mut breaches = Vec::new();
+fn no_debugging_leftovers() {
+    let mut violations = Vec::new();
     for source in sources().iter().filter(|source| !is_this_file(source)) {
         for (line, code) in source.code() {
             for (word, why) in NEVER.iter().filter(|(word, _)| code.contains(word)) {
-                breaches.push(source.breach(line, format!("`{word}`: {why}")));
+                violations.push(source.violation(line, format!("`{word}`: {why}")));
             }
         }
     }
-    expect_none(&breaches);
+    expect_none(&violations);
 }
 
-/// A test waits for a condition with a deadline, or moves tokio's paused clock: real time that passes for nothing is
-/// either too short on a slow machine or too long on a fast one.
+/// A test polls for a condition with a deadline, or advances tokio's paused clock. A fixed sleep is too short on a slow
+/// machine and too long on a fast one.
 #[test]
 fn tests_do_not_sleep() {
-    let mut breaches = Vec::new();
-    for source in sources().iter().filter(|source| source.room().is_none() && !is_this_file(source)) {
-        // Of a benchmark, time that passes is the subject; the faulty proxy is slow on purpose.
+    let mut violations = Vec::new();
+    for source in sources().iter().filter(|source| source.layer().is_none() && !is_this_file(source)) {
+        // Benchmarks measure time, and the fault-injecting proxy is slow on purpose.
         let slow_on_purpose = source.path.starts_with("benches") || source.path.ends_with("proxy.rs");
         let paused = ["start_paused = true", "start_paused(true)"].iter().any(|words| source.text.contains(words));
         if paused || slow_on_purpose {
@@ -279,15 +277,15 @@ fn tests_do_not_sleep() {
                 indent(line) < indent(code) && ["loop", "while ", "for "].iter().any(|word| words.starts_with(word))
             });
             if !in_loop {
-                breaches.push(source.breach(index + 1, "a sleep outside of a loop that waits for a condition"));
+                violations.push(source.violation(index + 1, "a sleep outside of a loop that waits for a condition"));
             }
         }
     }
-    expect_none(&breaches);
+    expect_none(&violations);
 }
 
 #[test]
-fn the_reader_of_words_reads_words() {
+fn word_matching_respects_identifier_boundaries() {
     assert!(has_word("use kube::Api;", "kube::"));
     assert!(!has_word("use mykube::Api;", "kube::"));
     assert!(has_word("let x: HashMap<u8, u8>;", "HashMap"));

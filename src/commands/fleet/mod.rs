@@ -158,7 +158,7 @@ pub async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<Deci
     sort_for_execution(&mut all);
     let warnings = all.iter().filter_map(|one| {
         let workload = &one.member.workload;
-        Some(format!("left out: {workload} in {}: {}", workload.namespace, one.refusal()?))
+        Some(format!("skipped: {workload} in {}: {}", workload.namespace, one.refusal()?))
     });
     let warnings = warnings.collect();
     let specs = all.into_iter().filter(Surveyed::is_pending).filter_map(|one| match one.target.operation {

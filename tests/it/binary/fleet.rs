@@ -196,7 +196,7 @@ async fn waves_order_clusters_and_an_unreachable_one_is_skipped() {
     drop(two);
     let ended = rollout_in_both(&desk, &["--contexts=one,two", "--parallel=4"]);
     assert_eq!((ended.code, outcomes(&ended)), (Some(8), counts(&[("unchanged", 2)])), "{ended:?}");
-    assert!(ended.stderr.contains("Warning: context two is left out: "), "{ended:?}");
+    assert!(ended.stderr.contains("Warning: skipped context two: "), "{ended:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
