@@ -69,7 +69,12 @@ where
     C::Error: Into<BoxError>,
 {
     // WebSocket upgrades require HTTP/1.1.
-    let tls = tls(config)?;
+    let tls = if config.cluster_url.scheme_str() == Some("http") {
+        // Plain HTTP must also work on a machine without CA certificates.
+        rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()
+    } else {
+        tls(config)?
+    };
     let upgrading = hyper(connector.clone(), &tls, config, false)?;
     let usual = if http2 { hyper(connector.clone(), &tls, config, true)? } else { upgrading.clone() };
     // Watches get their own connection. Queued behind many responses, a watch falls behind and the server closes it.
