@@ -20,6 +20,7 @@ use super::budgets::Budgets;
 use super::connect::Connection;
 use super::lifecycle::{Change, Lifecycle, Selection, Written};
 use super::lifecycle_views as views;
+use super::pod_watch::WATCH_BACKOFF;
 use super::{ClusterError, WriteMode, evicted_pod, explain, workloads};
 use crate::core::eviction::case::{CONTROLLER_MANAGER, EVICTOR_MANAGER};
 use crate::core::eviction::event::BudgetView;
@@ -242,7 +243,7 @@ where
     stream.filter_map(|change| async move { change }).boxed()
 }
 
-/// Watch backoff. It starts short because an API server restarts within seconds.
+/// [`WATCH_BACKOFF`] in the form that kube takes.
 #[derive(Default)]
 struct Pauses(u32);
 
@@ -250,7 +251,7 @@ impl Iterator for Pauses {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        let pause = Duration::from_millis(500 << self.0.min(4)).min(Duration::from_secs(5));
+        let pause = WATCH_BACKOFF.delay(self.0);
         self.0 += 1;
         Some(pause)
     }

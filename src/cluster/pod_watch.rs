@@ -16,11 +16,11 @@ use super::pod_events::{Event, Events};
 use super::pods_api::PodsApi;
 use super::seen_pod::{Names, SeenPod};
 use super::{ClusterError, Listing, PodChange};
+use crate::core::backoff::Backoff;
 use crate::core::pod::PodUid;
 
 /// Retry backoff. It starts short, because a restarting API server is back within seconds.
-const FIRST_WAIT: Duration = Duration::from_millis(500);
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+pub(super) const WATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(5) };
 
 /// Delay before reopening a watch, to avoid a hot loop if an intermediary closes every watch immediately.
 const REOPEN_WAIT: Duration = Duration::from_millis(100);
@@ -192,7 +192,7 @@ impl<P: Send + 'static> Watch<P> {
 
     /// Resumes from the last seen version after a server timeout or a broken connection.
     fn ended(&mut self, version: String, opened: Instant) -> State {
-        if opened.elapsed() < LONGEST_WAIT {
+        if opened.elapsed() < WATCH_BACKOFF.max {
             self.empty += 1;
         } else {
             self.empty = 0;
@@ -216,7 +216,7 @@ impl<P: Send + 'static> Watch<P> {
 
     /// Falls back to polling when watches keep failing.
     fn list_slowly(&mut self) -> State {
-        self.pause = Some(FIRST_WAIT.saturating_mul(1 << self.empty.saturating_sub(MOST_EMPTY).min(2)));
+        self.pause = Some(WATCH_BACKOFF.delay(self.empty.saturating_sub(MOST_EMPTY).min(2)));
         State::List
     }
 
@@ -234,7 +234,7 @@ impl<P: Send + 'static> Watch<P> {
 
     /// Delays the next step with exponential backoff. Queued events are emitted first.
     fn back_off(&mut self) {
-        self.pause = Some(FIRST_WAIT.saturating_mul(1 << self.failures.min(4)).min(LONGEST_WAIT));
+        self.pause = Some(WATCH_BACKOFF.delay(self.failures));
         self.failures += 1;
     }
 }

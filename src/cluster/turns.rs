@@ -9,13 +9,14 @@ use kube::client::Body;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-const FIRST_RETRY: Duration = Duration::from_millis(200);
+use crate::core::backoff::Backoff;
+
 /// Maximum number of in-flight requests per process, excluding watches.
 const AT_ONCE: usize = 100;
 /// Cap on `Retry-After`, which may be as long as a day. API Priority and Fairness never sends more than this.
 const LONGEST_ASKED: Duration = Duration::from_secs(32);
-/// Maximum delay between read attempts, which share a 30 s deadline.
-const LONGEST_RETRY: Duration = Duration::from_secs(5);
+/// Between read attempts, which share a 30 s deadline.
+const READ_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(5) };
 /// How long reads are limited to two at a time after a 429. If all retried together, API Priority and Fairness would
 /// keep rejecting them and increase its delay.
 const CAREFUL_FOR: Duration = Duration::from_mins(1);
@@ -61,9 +62,9 @@ pub(super) const fn is_passing(status: StatusCode) -> bool {
     matches!(status.as_u16(), 429 | 500 | 502 | 503 | 504)
 }
 
-/// The longer of `Retry-After` and exponential backoff from [`FIRST_RETRY`], capped at [`LONGEST_RETRY`].
+/// The longer of `Retry-After` and [`READ_BACKOFF`], capped at the backoff's maximum.
 pub(super) fn retry_pause(headers: &HeaderMap, attempt: u32) -> Duration {
-    asked_pause(headers).max(FIRST_RETRY * 2_u32.saturating_pow(attempt - 1)).min(LONGEST_RETRY)
+    asked_pause(headers).clamp(READ_BACKOFF.delay(attempt - 1), READ_BACKOFF.max)
 }
 
 /// The `Retry-After` delay, or zero if absent.

@@ -16,6 +16,7 @@ pub mod admission;
 pub mod adopt;
 pub mod advice;
 pub mod analysis;
+pub mod backoff;
 pub mod before;
 pub mod canary;
 pub mod consent;

@@ -37,8 +37,6 @@ const GATHER: SignedDuration = SignedDuration::from_secs(1);
 const HEARTBEAT: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum pod names per line.
 const NAMED: usize = 5;
-/// Maximum message width, since cluster messages are unbounded.
-const SENTENCE: usize = 1000;
 
 impl Plain {
     pub fn new(to: Sink) -> Self {
@@ -55,7 +53,7 @@ impl Plain {
 
     /// `sentence` must be sanitized.
     fn line(&mut self, at: Timestamp, word: &str, sentence: &str) {
-        let line = format!("{} {word:<8} {}\n", text::time(at), text::fit(sentence, SENTENCE));
+        let line = text::log_line(at, word, sentence);
         self.to.put(&line);
     }
 

@@ -30,9 +30,6 @@ pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     }
 }
 
-/// Maximum message length. Hook output is unbounded.
-const SENTENCE: usize = 1000;
-
 struct Plain {
     to: Sink,
 }
@@ -52,7 +49,7 @@ impl Reporter<Event> for Plain {
             Event::Result(tally) => ("result", tally_sentence(tally)),
         };
         let sentence = text::clean(&sentence);
-        self.to.put(&format!("{} {word:<8} {}\n", text::time(at), text::fit(&sentence, SENTENCE)));
+        self.to.put(&text::log_line(at, word, &sentence));
     }
 
     fn finish(&mut self) -> io::Result<()> {

@@ -282,6 +282,12 @@ pub fn list<'a>(names: impl IntoIterator<Item = &'a str>, most: usize) -> String
     out
 }
 
+/// One line of a plain log. `message` must be sanitized; it is truncated because cluster and hook messages are unbounded.
+pub fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
+    const MAX_MESSAGE_WIDTH: usize = 1000;
+    format!("{} {keyword:<8} {}\n", time(at), fit(message, MAX_MESSAGE_WIDTH))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

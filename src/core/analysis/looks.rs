@@ -17,13 +17,14 @@ use super::look::{Look, Outcome};
 use super::policy::{AnalysisPolicy, OnInconclusive};
 use super::selector::Selector;
 use super::verdict::{Verdict, Why};
+use crate::core::backoff::Backoff;
 use crate::core::time::{after, elapsed};
 
 /// Consecutive errors before the analysis is inconclusive.
 pub const MAX_ERRORS: u32 = 4;
 
-/// Initial backoff after an error; doubles on each retry.
-const FIRST_RETRY: Duration = Duration::from_secs(5);
+/// The limit on consecutive errors bounds the delay.
+const QUERY_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::MAX };
 
 /// Minimum interval after an inconclusive measurement.
 const LEAST_REPEAT: Duration = Duration::from_secs(10);
@@ -200,7 +201,7 @@ impl AnalysisState {
         if let Some(last) = self.last_at
             && self.errors > 0
         {
-            let retry = after(last, FIRST_RETRY * 2u32.saturating_pow(self.errors - 1));
+            let retry = after(last, QUERY_BACKOFF.delay(self.errors - 1));
             if now < retry {
                 let message = self.doubt(&open).map(|(_, doubt)| doubt.to_string()).unwrap_or_default();
                 return Next::Wait { until: Some(retry), why: Waiting::Retry { errors: self.errors, message } };

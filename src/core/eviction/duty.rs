@@ -6,6 +6,7 @@ use jiff::Timestamp;
 
 use super::objects::{EvictionView, ResponderView, Turn};
 use super::write::Report;
+use crate::core::backoff::Backoff;
 use crate::core::time::{after, elapsed};
 
 /// The heartbeat interval that the API recommends. A responder is interrupted after 20 minutes without one.
@@ -15,11 +16,8 @@ const HEARTBEAT: Duration = Duration::from_mins(3);
 const CLOSE_REPORTS: usize = 3;
 const CLOSE: Duration = Duration::from_mins(1);
 
-/// Backoff for retrying the hook, then for retrying a failed report.
-const FIRST_REST: Duration = Duration::from_secs(5);
-const LONGEST_REST: Duration = Duration::from_mins(3);
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(20);
+const HOOK_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::from_mins(3) };
+const REPORT_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(20) };
 
 /// The API server only accepts a `completionTime` within 30 seconds of its clock.
 const PRESENT: Duration = Duration::from_secs(20);
@@ -224,7 +222,7 @@ impl Duty {
         self.work = match ending {
             Ending::Done | Ending::Declined => Work::Over { at: now },
             Ending::Later => {
-                let rest = FIRST_REST.saturating_mul(1 << (self.attempt.max(1) - 1).min(10)).min(LONGEST_REST);
+                let rest = HOOK_BACKOFF.delay(self.attempt.saturating_sub(1));
                 Work::Resting { until: after(now, rest) }
             }
         };
@@ -249,7 +247,7 @@ impl Duty {
 
     /// Backs off after a failed report.
     pub fn unheard(&mut self, now: Timestamp) {
-        let pause = FIRST_PAUSE.saturating_mul(1 << self.failures.min(10)).min(LONGEST_PAUSE);
+        let pause = REPORT_BACKOFF.delay(self.failures);
         self.failures += 1;
         self.silent_until = Some(after(now, pause));
     }

@@ -8,12 +8,12 @@ use super::cause::Cause;
 use super::event::PodState;
 use super::observation::ResizeAnswer;
 use super::readiness::ReadinessLosses;
+use crate::core::backoff::Backoff;
 use crate::core::journal::Fate;
 use crate::core::resize::ResizeState;
 use crate::core::time::Steady;
 
-/// Maximum backoff between retries of a patch.
-const LONGEST_RETRY: Duration = Duration::from_secs(15);
+const PATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(15) };
 
 /// How long the API server may still apply a request whose response was lost (its default `--request-timeout`).
 pub(super) const SERVER_FORGETS: Duration = Duration::from_mins(1);
@@ -273,9 +273,7 @@ impl Pod {
                 self.began = None;
                 again(Duration::ZERO)
             }
-            ResizeAnswer::Busy { .. } | ResizeAnswer::Lost { .. } => {
-                again(Duration::from_millis(500 << tries.min(8)).min(LONGEST_RETRY))
-            }
+            ResizeAnswer::Busy { .. } | ResizeAnswer::Lost { .. } => again(PATCH_BACKOFF.delay(tries)),
         };
     }
 }

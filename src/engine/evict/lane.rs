@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::core::backoff::Backoff;
 use crate::core::eviction::case::{Case, Wish, others};
 use crate::core::eviction::event::{BudgetView, Mode, PodEvent};
 use crate::core::eviction::outcome::{Fate, PodResult};
@@ -12,8 +13,7 @@ use crate::core::eviction::write::{Handle, Write};
 use crate::core::time::after;
 
 /// Backoff after a failed write.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const WRITE_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(10) };
 
 const MOST_TRIES: u32 = 5;
 
@@ -99,7 +99,7 @@ impl Lane {
 
     /// Backs off exponentially.
     pub(super) fn rest(&mut self, now: Timestamp) {
-        let pause = FIRST_PAUSE.saturating_mul(1 << self.failures.min(6)).min(LONGEST_PAUSE);
+        let pause = WRITE_BACKOFF.delay(self.failures);
         self.failures += 1;
         self.rest_until = Some(after(now, pause));
         self.stale = true;

@@ -24,8 +24,6 @@ pub struct Plain {
 const SILENCE: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum number of names in a line.
 const NAMED: usize = 5;
-/// Maximum message length. Messages from the cluster are unbounded.
-const SENTENCE: usize = 1000;
 
 impl Plain {
     pub const fn new(to: Sink) -> Self {
@@ -35,7 +33,7 @@ impl Plain {
     /// `sentence` must be sanitized.
     fn line(&mut self, at: Timestamp, word: &str, sentence: &str) {
         self.last_line = Some(at);
-        self.to.put(&format!("{} {word:<8} {}\n", text::time(at), text::fit(sentence, SENTENCE)));
+        self.to.put(&text::log_line(at, word, sentence));
     }
 
     fn pod(&mut self, at: Timestamp, pod: &PodEvent) {

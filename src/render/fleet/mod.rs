@@ -8,8 +8,6 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
-use jiff::Timestamp;
-
 use self::board::Board;
 use self::json::Json;
 use self::plain::Plain;
@@ -66,9 +64,4 @@ pub fn more_or_less(sum: Asks) -> String {
     let changed = [(cpu, "CPU"), (memory, "memory")].into_iter().filter(|(amount, _)| amount != "-");
     let changed = changed.map(|(amount, of)| format!("{amount} {of}")).collect::<Vec<_>>();
     if changed.is_empty() { String::new() } else { format!(", requests {}", changed.join(", ")) }
-}
-
-/// A log line with a timestamp.
-fn stamped(at: Timestamp, word: &str, sentence: &str) -> String {
-    format!("{} {word:<8} {}\n", text::time(at), text::fit(sentence, 1000))
 }

@@ -5,11 +5,12 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::{has_contexts, name, stamped};
+use super::{has_contexts, name};
 use crate::core::fleet::{Event, Member};
 use crate::core::rollout::event::{Event as RunEvent, Level};
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::render::sink::Sink;
+use crate::render::text::log_line;
 use crate::render::{Reporter, text, wording};
 
 pub struct Plain {
@@ -88,7 +89,7 @@ impl Reporter<Event> for Plain {
         };
         let Some((word, sentence)) = told else { return };
         let who = member.map(|member| format!("{}: ", name(&self.members[member], has_contexts(&self.members))));
-        self.to.put(&stamped(at, word, &format!("{}{sentence}", who.unwrap_or_default())));
+        self.to.put(&log_line(at, word, &format!("{}{sentence}", who.unwrap_or_default())));
     }
 
     fn finish(&mut self) -> io::Result<()> {
