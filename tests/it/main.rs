@@ -20,6 +20,8 @@ mod dice;
 #[cfg(test)]
 mod e2e;
 #[cfg(test)]
+mod eventually;
+#[cfg(test)]
 mod hook;
 #[cfg(test)]
 mod krew;

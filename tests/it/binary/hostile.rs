@@ -75,9 +75,11 @@ fn files(#[case] content: &[u8], #[case] words: &[&str]) {
 fn sources(#[case] source: &str, #[case] words: &str) {
     let desk = Desk::new();
     std::fs::create_dir(desk.dir.path().join("folder")).unwrap();
-    let ended = desk.run(&["revision", "-f", source, "-n", "shop"]);
-    ended.refused(2, &[words]);
+    let mut ended = desk.run(&["revision", "-f", source, "-n", "shop"]);
     assert!(!ended.stderr.contains("hunter"), "{}", ended.stderr);
+    // On a busy machine, a notice about the slow read comes first.
+    ended.stderr = ended.stderr.split_inclusive('\n').skip_while(|line| line.starts_with("waiting for")).collect();
+    ended.refused(2, &[words]);
 }
 
 #[test]

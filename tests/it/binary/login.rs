@@ -5,12 +5,12 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
 use super::process::{Cluster, Desk};
+use crate::eventually::eventually_blocking;
 use crate::proxy::{Proxy, Wrong};
 
 fn plugin(mode: &str, script: &str) -> Value {
@@ -20,11 +20,7 @@ fn plugin(mode: &str, script: &str) -> Value {
 }
 
 fn wait_for(what: &str, mut seen: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_mins(1);
-    while !seen() {
-        assert!(Instant::now() < end, "not seen: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    eventually_blocking(what, || seen().then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Tokens, passwords, keys and certificates never appear in output at any verbosity, in errors, or in the record.
 
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use kapr::metrics::Metrics as _;
@@ -11,6 +11,7 @@ use wiremock::matchers::header;
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
 use super::process::{Cluster, Desk, Ended};
+use crate::eventually::eventually;
 use crate::metrics::by_url;
 use crate::tls::Front;
 
@@ -180,16 +181,13 @@ async fn behind_a_login() -> MockServer {
 
 /// Waits until Prometheus has several samples for each pod.
 pub async fn scraped(prometheus: &str) {
-    let (prometheus, end) = (by_url(prometheus, |_| {}), Instant::now() + Duration::from_mins(1));
+    let prometheus = by_url(prometheus, |_| {});
     let query = "container_memory_working_set_bytes{namespace=\"shop\"}[1m]";
-    loop {
+    eventually("several samples per pod", async || {
         let series = prometheus.ask(query, Timestamp::now()).await.unwrap().series;
-        if series.len() == 3 && series.iter().all(|series| series.trace.samples > 3) {
-            return;
-        }
-        assert!(Instant::now() < end, "{series:?}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        (series.len() == 3 && series.iter().all(|series| series.trace.samples > 3)).then_some(())
+    })
+    .await;
 }
 
 /// Puts a secret in every Prometheus and recommendation setting that accepts one, then checks the run, its resumes and

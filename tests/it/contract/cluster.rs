@@ -11,6 +11,8 @@ use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, WatchEvent, W
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::{Value, json};
 
+use crate::eventually::eventually;
+
 /// Timeout for any wait.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
@@ -67,13 +69,8 @@ impl Cluster {
         let created = namespaces.create(&PostParams::default(), &new).await.expect("a namespace is created");
         let namespace = created.metadata.name.expect("the server named it");
         let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), &namespace);
-        for _ in 0..200 {
-            if accounts.get_opt("default").await.expect("an answer").is_some() {
-                return Self { client, namespace, minor, clock, sandbox };
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        panic!("no default service account in {namespace}");
+        eventually("the default service account", async || accounts.get_opt("default").await.expect("an answer")).await;
+        Self { client, namespace, minor, clock, sandbox }
     }
 
     pub fn api<K>(&self) -> Api<K>

@@ -3,22 +3,15 @@
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Refusal, burstable};
+use super::objects::wait_for;
 
 async fn budget(cluster: &Cluster, min: usize, allowed: u64) {
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "p"},
         "spec": {"minAvailable": min, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
     let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/p", cluster.namespace);
-    let wait = async {
-        loop {
-            let p = cluster.send("GET", &path, "application/json", &Value::Null).await.expect("it is there");
-            if p["status"]["observedGeneration"] == 1 && p["status"]["disruptionsAllowed"] == allowed {
-                return;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(super::cluster::PATIENCE, wait).await.expect("in time");
+    let is_ready = |p: &Value| p["status"]["observedGeneration"] == 1 && p["status"]["disruptionsAllowed"] == allowed;
+    wait_for(cluster, &path, is_ready).await;
 }
 
 async fn evict(cluster: &Cluster, name: &str, options: Value) -> Result<Value, Refusal> {

@@ -4,7 +4,8 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, PATIENCE, Refusal, burstable, pod};
+use super::cluster::{Cluster, Refusal, burstable, pod};
+use crate::eventually::eventually;
 
 const GROUP: &str = "/apis/lifecycle.k8s.io/v1alpha1";
 const UID: &str = "11111111-1111-4111-8111-111111111111";
@@ -273,11 +274,7 @@ pub async fn evictions_are_garbage_collected(cluster: &Cluster) {
     apply(cluster, "e", "driver", body).await.expect("an Eviction");
     let request = path(cluster, "evictionrequests/r");
     cluster.send("DELETE", &request, "application/json", &Value::Null).await.expect("a deletion");
-    let gone = async {
-        let at = path(cluster, "evictions/e");
-        while cluster.send("GET", &at, "application/json", &Value::Null).await.is_ok() {
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, gone).await.expect("collected");
+    let at = path(cluster, "evictions/e");
+    eventually("garbage collection", async || cluster.send("GET", &at, "application/json", &Value::Null).await.err())
+        .await;
 }

@@ -6,6 +6,7 @@ use kube::api::{Api, ListParams, WatchEvent, WatchParams};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, PATIENCE, burstable, container, cpu, version};
+use crate::eventually::eventually;
 
 fn config_map(name: &str, value: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "labels": {"n": name}}, "data": {"k": value}})
@@ -150,16 +151,8 @@ pub fn workload(kind: &str, replicas: usize) -> Value {
 
 /// Polls an object until it satisfies the predicate.
 pub async fn wait_for(cluster: &Cluster, path: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-    let wait = async {
-        loop {
-            let object = cluster.send("GET", path, "application/json", &Value::Null).await.expect("it is there");
-            if predicate(&object) {
-                return object;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.expect("in time")
+    let get = async || cluster.send("GET", path, "application/json", &Value::Null).await.expect("the object exists");
+    eventually(path, async || Some(get().await).filter(&predicate)).await
 }
 
 pub async fn deployment_generations(cluster: &Cluster) {

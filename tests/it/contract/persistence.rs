@@ -8,6 +8,7 @@ use kapr::core::workload::{WorkloadKind, WorkloadRef};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, container};
+use crate::eventually::eventually;
 
 const MERGE: &str = "application/merge-patch+json";
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
@@ -99,16 +100,8 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     let path = format!("/apis/apps/v1/namespaces/{}/deployments/web", cluster.namespace);
     let patch = async |kind: &str, body: &Value| cluster.send("PATCH", &path, kind, body).await.expect("a patch");
     let probe = format!("{path}?dryRun=All");
-    let mut acts = false;
-    for _ in 0..200 {
-        let answer = cluster.send("PATCH", &probe, STRATEGIC, &app(base(), "probe")).await.expect("a dry run");
-        acts = state(&answer).0 == want();
-        if acts {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert!(acts, "the policy does not act");
+    let dry_run = async || cluster.send("PATCH", &probe, STRATEGIC, &app(base(), "probe")).await.expect("a dry run");
+    eventually("the policy to take effect", async || (state(&dry_run().await).0 == want()).then_some(())).await;
     let mark = Some("7777777777");
     let labels = patch(MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await;
     assert_eq!(state(&labels), (base(), None), "the template does not change");
@@ -128,11 +121,7 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     assert_eq!(state(&patch(STRATEGIC, &app(base(), "")).await).0, base(), "opted out");
 
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("it is deleted");
-    let mut anew = cluster.create(web(0, base())).await;
-    while anew.is_err() {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-        anew = cluster.create(web(0, base())).await;
-    }
+    eventually("the name to be free", async || cluster.create(web(0, base())).await.ok()).await;
     let image = patch(STRATEGIC, &app(json!({}), "kapr.test/busybox:2")).await;
     assert_eq!(state(&image), (base(), None), "another workload of this name is not ours");
     remove(cluster, &draft).await;

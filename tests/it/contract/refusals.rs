@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, burstable, container, cpu, pod, to, version};
+use crate::eventually::eventually;
 
 const IMMUTABLE: &str = "only cpu and memory resources are mutable";
 
@@ -120,12 +121,8 @@ pub async fn limit_range(cluster: &Cluster) {
 /// Retries a dry run first, because admission reads from a cache that may not have the new rule yet.
 async fn eventually_refused(cluster: &Cluster, path: &str, patch: &Value) -> super::cluster::Refusal {
     let dry = if path.contains('?') { path.to_owned() } else { format!("{path}?dryRun=All") };
-    for _ in 0..100 {
-        if cluster.send("PATCH", &dry, "application/strategic-merge-patch+json", patch).await.is_err() {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    let dry_run = async || cluster.send("PATCH", &dry, "application/strategic-merge-patch+json", patch).await.err();
+    eventually("a refusal", dry_run).await;
     let answer = cluster.send("PATCH", path, "application/strategic-merge-patch+json", patch).await;
     answer.expect_err("it is refused")
 }

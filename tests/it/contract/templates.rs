@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Refusal, applied, condition, cpu, ready, version};
 use super::objects::{wait_for, workload};
+use crate::eventually::eventually;
 
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const HASH: &str = "controller-revision-hash";
@@ -110,16 +111,9 @@ impl<'a> Web<'a> {
             .send("DELETE", &self.cluster.pod_path(name), "application/json", &Value::Null)
             .await
             .expect("gone");
-        loop {
-            let now = self.pods().await;
-            let new = now.into_iter().find(|(_, [uid, ..])| before.values().all(|[old, ..]| old != uid));
-            let Some((name, [_, cpu, _])) = new else {
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-                continue;
-            };
-            let pod = self.cluster.wait(&name, ready).await;
-            return (cpu, pod["metadata"]["labels"].clone());
-        }
+        let is_new = |(_, [uid, ..]): &(String, [String; 3])| before.values().all(|[old, ..]| old != uid);
+        let (name, [_, cpu, _]) = eventually("a new pod", async || self.pods().await.into_iter().find(is_new)).await;
+        (cpu, self.cluster.wait(&name, ready).await["metadata"]["labels"].clone())
     }
 
     async fn label(&self, name: &str, hash: &Value) {

@@ -5,9 +5,10 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
+
+pub use crate::eventually::{TIMEOUT as PATIENCE, eventually_blocking as wait_for};
 
 /// The Kubernetes versions under test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,23 +43,6 @@ pub struct Pod {
     pub uid: String,
     pub ready: bool,
     pub json: Value,
-}
-
-/// Timeout for every wait. It is generous because test machines can be slow.
-pub const PATIENCE: Duration = Duration::from_mins(4);
-
-/// Polls until `ask` returns a value.
-pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        let asked = Instant::now();
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(Instant::now() < end, "not seen within {PATIENCE:?}: {what}");
-        // Spend at most a fifth of the time polling: each kubectl process competes with the node for CPU.
-        std::thread::sleep((asked.elapsed() * 4).max(Duration::from_millis(50)));
-    }
 }
 
 impl Place {

@@ -212,11 +212,11 @@ async fn a_full_quota_rolls_back_without_a_denial() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn aborting_an_ended_run_reports_no_run() {
+async fn aborting_an_ended_run_is_refused() {
     let stage = Stage::eleven().await;
     rollout(&stage).await;
     let failed = stage.actor("bob").act(Wish::Abort).await.unwrap_err();
-    assert!(matches!(failed, kapr::engine::Failed::NoRun), "{failed:?}");
+    assert!(matches!(&failed, kapr::engine::Failed::Declined(reason) if reason == "Ended { run: 1 }"), "{failed:?}");
     assert!(stage.lease_is_free());
 }
 
