@@ -147,17 +147,7 @@ const AWAITING: (&str, &str, &str) = ("False", "AwaitingEviction", "");
 
 /// Computes and writes an Eviction's next status.
 fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
-    let mut targets = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
-    if targets.is_empty()
-        && let Some(pod) = &scene.pod
-    {
-        let own = pod["spec"]["evictionResponders"].as_array().cloned().unwrap_or_default();
-        let all: Vec<Value> = own.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
-        targets = in_order(&all)
-            .into_iter()
-            .map(|r| json!({"name": r["name"], "priority": r["priority"], "state": "Inactive"}))
-            .collect();
-    }
+    let mut targets = target_responders(scene, eviction);
     let known = eviction["status"]["responders"].as_array().cloned().unwrap_or_default();
     let report = |name: &Value| known.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
     let mut started: Vec<Value> = targets.iter().map(|target| report(&target["name"])["startTime"].clone()).collect();
@@ -208,6 +198,22 @@ fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
         started[next.unwrap_or_default()] = world.clock.stamp().into();
     }
     write(world, scene, eviction, &targets, &started, words);
+}
+
+/// The responders in the status, or at first those of the pod followed by the evictor.
+fn target_responders(scene: &Scene, eviction: &Value) -> Vec<Value> {
+    let mut targets = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
+    if targets.is_empty()
+        && let Some(pod) = &scene.pod
+    {
+        let own = pod["spec"]["evictionResponders"].as_array().cloned().unwrap_or_default();
+        let all: Vec<Value> = own.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
+        targets = in_order(&all)
+            .into_iter()
+            .map(|r| json!({"name": r["name"], "priority": r["priority"], "state": "Inactive"}))
+            .collect();
+    }
+    targets
 }
 
 /// Whether the active responder still has time for its final report.
