@@ -16,6 +16,20 @@ pub fn brief(message: &str) -> String {
     lacks.map_or_else(|| message.to_owned(), |lacks| format!("{ours}{}", lacks.join("; ")))
 }
 
+/// The kubelet's error for a failed resize. A refused memory decrease gets readable quantities and an explanation.
+pub fn resize_error(message: &str) -> String {
+    let decrease = message.rsplit_once("attempting to set ").and_then(|(_, last)| {
+        let (subject, rest) = last.split_once(" memory limit (")?;
+        let (limit, rest) = rest.split_once(") below current usage (")?;
+        let (limit, usage) = Key::LimitsMemory.show_both(limit.parse().ok()?, rest.split_once(')')?.0.parse().ok()?);
+        Some(format!(
+            "{subject} memory limit {limit} is below current usage {usage}. The kubelet counts page cache as usage, so the limit may \
+             still be safe: apply it with a restart (resizePolicy RestartContainer) or a rolling update"
+        ))
+    });
+    decrease.unwrap_or_else(|| message.to_owned())
+}
+
 /// `cpu, requested: 250, used: 1900, capacity: 2000`.
 fn lack(part: &str) -> Option<String> {
     let key = if part.starts_with("cpu, ") { Key::RequestsCpu } else { Key::RequestsMemory };
@@ -59,5 +73,15 @@ mod tests {
     #[case::cut_off("cpu, requested: 250, used: 19", "cpu, requested: 250, used: 19")]
     fn a_few_words(#[case] message: &str, #[case] want: &str) {
         assert_eq!(brief(message), want);
+    }
+
+    #[test]
+    fn a_refused_decrease_mentions_page_cache() {
+        let message = "cannot decrease memory limits: [attempting to set pod memory limit (50331648) below current usage (99614720), \
+                       attempting to set container \"app\" memory limit (50331648) below current usage (94371840)]";
+        let expected =
+            "container \"app\" memory limit 48Mi is below current usage 90Mi. The kubelet counts page cache as usage";
+        assert!(resize_error(message).starts_with(expected), "{}", resize_error(message));
+        assert_eq!(resize_error("runtime error"), "runtime error");
     }
 }

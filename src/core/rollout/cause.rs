@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::core::node_words::brief;
+use crate::core::node_words::{brief, resize_error};
 use crate::core::policy::duration_text;
 use crate::core::startup::StartupFailure;
 
@@ -164,7 +164,7 @@ impl fmt::Display for Cause {
                 write!(f, "pod {pod}: still Deferred after {}: {}", long(waited), brief(message))
             }
             Self::NotReplaced { pod, message, waited } => write!(f, "pod {pod}: {message} after {}", long(waited)),
-            Self::ResizeFailed { pod, message } => write!(f, "pod {pod}: the resize failed: {message}"),
+            Self::ResizeFailed { pod, message } => write!(f, "pod {pod}: the resize failed: {}", resize_error(message)),
             Self::Refused { pod, message } => write!(f, "pod {pod}: the API server rejected the resize: {message}"),
             Self::NamespaceLimit { pod, message } => {
                 write!(f, "pod {pod}: rejected by a ResourceQuota or LimitRange: {message}")
