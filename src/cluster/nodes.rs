@@ -30,6 +30,7 @@ const AT_ONCE: usize = 10;
 #[derive(Clone, Default)]
 pub struct Rooms {
     recent: Arc<Recent<Question, NodeRoom>>,
+    listed: Arc<Recent<(), Option<Arc<[Value]>>>>,
     /// Enabled only for fleets.
     pub(super) shared: Arc<OnceLock<SharedNodes>>,
 }
@@ -38,6 +39,17 @@ pub struct Rooms {
 type Question = (Arc<str>, Detail, Option<String>);
 
 impl Rooms {
+    /// All nodes; `None` if there are more than `limit` or they cannot be listed.
+    pub async fn list(&self, client: &Client, limit: u32) -> Option<Arc<[Value]>> {
+        let list = async {
+            let request = Request::new(Node::url_path(&(), None)).list(&ListParams::default().limit(limit)).ok()?;
+            let page = client.request::<Value>(request).await.ok()?;
+            let is_complete = page["metadata"]["continue"].as_str().is_none_or(str::is_empty);
+            page["items"].as_array().filter(|_| is_complete).map(|nodes| nodes.as_slice().into())
+        };
+        self.listed.ask((), A_MOMENT, |nodes| Some(nodes.clone()), async { Ok::<_, ()>(list.await) }).await.ok()?
+    }
+
     /// Reads the named nodes, skipping unreadable ones.
     pub async fn read(&self, client: &Client, namespace: &str, names: Vec<Arc<str>>, detail: Detail) -> Vec<NodeRoom> {
         let mut known = match self.shared.get() {

@@ -1,7 +1,7 @@
 //! What is known before a run, and what follows from it: why it may not begin, and what is written first. `engine/before.rs`
 //! asks; nothing here does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence::preflight::{Safety, needs_startup_check};
 
@@ -13,6 +13,7 @@ use super::journal::{Denial, Entry, Record, RunStarted};
 use super::kept;
 use super::node_scaler::NodeScaler;
 use super::objection::{Objection, lack_of};
+use super::oom_denials;
 use super::past::{Found, Risk};
 use super::persist::{self, Persist, Template, owner};
 use super::plan::Plan;
@@ -48,6 +49,9 @@ pub struct Facts {
     pub quotas: Vec<QuotaRoom>,
     /// Those that have a memory limit of their own, where that of their container changes.
     pub runtimes: Vec<runtime::Found>,
+    pub oversized_volumes: BTreeSet<runtime::OversizedVolumes>,
+    /// Set if no node can hold one more pod after the run.
+    pub surge_warning: Option<String>,
     /// Who adds and removes nodes, where the nodes themselves do not say it.
     pub node_scaler: Option<NodeScaler>,
     /// The API server's minor version.
@@ -255,9 +259,13 @@ impl Facts {
         let scaler = self.nodes.iter().find_map(|node| node.scaler).or(self.node_scaler).filter(|_| begins);
         let moves = scaler.and_then(|scaler| scaler.told(&self.workload, target, decided.policy.persist));
         let others = preemption.into_iter().chain(owner).chain(runtimes);
+        let oom_kills = oom_denials::warnings(&self.record, target).into_iter().filter(|_| begins);
         others
+            .chain(self.oversized_volumes.iter().map(ToString::to_string))
+            .chain(oom_kills)
             .chain(self.safety.notes(decided).filter(|_| begins))
             .chain(full)
+            .chain(self.surge_warning.clone())
             .chain(kept.into_iter().flatten())
             .chain(moves)
             .collect()

@@ -39,6 +39,7 @@ pub mod nearest;
 pub mod node_scaler;
 pub mod node_words;
 pub mod objection;
+pub mod oom_denials;
 pub mod own;
 pub mod past;
 pub mod persist;
@@ -64,6 +65,7 @@ pub mod share;
 pub mod startup;
 pub mod status;
 pub mod successors;
+pub mod surge;
 #[cfg(test)]
 pub mod testing;
 pub mod time;

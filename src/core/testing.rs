@@ -152,6 +152,8 @@ pub fn facts(workload: WorkloadView, pods: &[PodView], decided: &Decided) -> Fac
         nodes: Vec::new(),
         quotas: Vec::new(),
         runtimes: Vec::new(),
+        oversized_volumes: BTreeSet::new(),
+        surge_warning: None,
         node_scaler: None,
         server_minor: 37,
         lacks: Vec::new(),

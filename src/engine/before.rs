@@ -12,12 +12,11 @@ use crate::cluster::connect::Connection;
 use crate::cluster::evict_rights::rights_to;
 use crate::cluster::explain::Failure;
 use crate::cluster::lifecycle::Lifecycle as _;
-use crate::cluster::node_scalers;
 use crate::cluster::policies::{Policies as _, Refused};
 use crate::cluster::quotas::quotas;
 use crate::cluster::rights::{Purpose, Right, grant_yaml, missing_rights, rights_for, user_name};
 use crate::cluster::version::{ServerVersion, namespace_exists};
-use crate::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle, WriteMode};
+use crate::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle, WriteMode, node_scalers, started};
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::expected::Expected;
 use crate::core::analysis::gate::Server;
@@ -35,6 +34,7 @@ use crate::core::preemption::{SINCE, WayBack, back};
 use crate::core::rollout::effect::Resize;
 use crate::core::rollout::observation::{Budget, ResizeAnswer};
 use crate::core::room::{Detail, NodeRoom};
+use crate::core::surge;
 use crate::core::time::{after, elapsed};
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::metrics::{Metrics, MetricsError, connect, discover};
@@ -123,12 +123,12 @@ impl Before<'_> {
         let answers = async {
             if depth == Depth::Client { Ok(Vec::new()) } else { self.dry_runs(&workload, &plan, &pods).await }
         };
-        let (answers, nodes, quotas, node_scaler, runtimes) = tokio::join!(
+        let (answers, nodes, quotas, node_scaler, (runtimes, oversized_volumes)) = tokio::join!(
             answers,
             self.nodes(namespace, &plan),
             quotas(read, namespace),
             node_scalers::of_cluster(read, self.clock.now()),
-            self.runtimes(&workload, &plan, &pods, &mut warnings)
+            self.runtimes(&workload, &plan, &pods, &record, &mut warnings)
         );
         let answers = answers?;
         let mut facts = Facts {
@@ -140,6 +140,8 @@ impl Before<'_> {
             nodes,
             quotas,
             runtimes,
+            oversized_volumes,
+            surge_warning: None,
             node_scaler,
             server_minor: self.version.minor,
             lacks: Vec::new(),
@@ -148,6 +150,7 @@ impl Before<'_> {
             metrics: Ok(None),
             warnings,
         };
+        facts.surge_warning = self.surge_warning(&facts).await;
         if let Some(span) = decided.policy.require_history.filter(|_| depth == Depth::Run && facts.begins(decided)) {
             facts.past = self.look_back(decided, span).await?;
         }
@@ -161,6 +164,20 @@ impl Before<'_> {
         let detail = Detail::of(&plan.changes(), self.version.is_at_least(SINCE));
         let names = plan.busiest_nodes(detail.most_nodes());
         self.cluster.rooms.read(&self.connection.read, namespace, names, detail).await
+    }
+
+    /// Best effort: `None` if the pod or any candidate node cannot be read.
+    async fn surge_warning(&self, facts: &Facts) -> Option<String> {
+        let (read, namespace) = (&self.connection.read, &facts.workload.reference.namespace);
+        let pod = facts.surge_candidate()?;
+        let name = &facts.plan.pods.iter().find(|planned| planned.uid == pod.uid)?.name;
+        let nodes = self.cluster.rooms.list(read, surge::MAX_NODES).await?;
+        let manifest = started::pod(read, namespace, name).await.ok()??;
+        let nodes = nodes.iter().filter(|node| surge::is_schedulable(&manifest, node));
+        let names = nodes.filter_map(|node| node["metadata"]["name"].as_str().map(Into::into)).collect::<Vec<_>>();
+        let count = names.len();
+        let nodes = self.cluster.rooms.read(read, namespace, names, Detail::Tenants).await;
+        surge::warning(&pod, &facts.plan.changes(), &nodes).filter(|_| nodes.len() == count)
     }
 
     /// What a rollback of the run would meet on the nodes.

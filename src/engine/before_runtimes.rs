@@ -7,9 +7,10 @@ use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
 use super::before::Before;
 use crate::cluster::{ClusterError, started};
+use crate::core::journal::Record;
 use crate::core::plan::Plan;
 use crate::core::pod::PodView;
-use crate::core::runtime::{ConfigMaps, Found, config_maps, kinds, look};
+use crate::core::runtime::{ConfigMaps, Found, OversizedVolumes, config_maps, kinds, look, oversized_volumes};
 use crate::core::workload::WorkloadView;
 
 /// Questions that are on their way together.
@@ -25,12 +26,13 @@ impl Before<'_> {
         workload: &WorkloadView,
         plan: &Plan,
         pods: &[PodView],
+        record: &Record,
         warnings: &mut Vec<String>,
-    ) -> Vec<Found> {
-        let found = self.look_at_runtimes(workload, plan, pods).await;
+    ) -> (Vec<Found>, BTreeSet<OversizedVolumes>) {
+        let found = self.look_at_runtimes(workload, plan, pods, record).await;
         found.unwrap_or_else(|error| {
             warnings.push(format!("it is not known whether a runtime has a memory limit of its own: {error}"));
-            Vec::new()
+            Default::default()
         })
     }
 
@@ -40,7 +42,8 @@ impl Before<'_> {
         workload: &WorkloadView,
         plan: &Plan,
         pods: &[PodView],
-    ) -> Result<Vec<Found>, ClusterError> {
+        record: &Record,
+    ) -> Result<(Vec<Found>, BTreeSet<OversizedVolumes>), ClusterError> {
         let (read, namespace) = (&self.connection.read, &workload.reference.namespace);
         let kinds = kinds(plan, pods);
         let names = kinds.iter().take(MOST_KINDS).map(|kind| kind.pod.name.clone()).collect::<Vec<_>>();
@@ -55,7 +58,9 @@ impl Before<'_> {
             map.map(|map| (name, map))
         });
         let maps = asked.buffered(AT_ONCE).filter_map(ready).collect::<ConfigMaps>().await;
-        let found = manifests.iter().flat_map(|(kind, manifest)| look(kind, manifest, &maps, workload)).collect();
-        Ok(found)
+        let runs = record.summaries(self.clock.now());
+        let found =
+            manifests.iter().flat_map(|(kind, manifest)| look(kind, manifest, &maps, workload, &runs)).collect();
+        Ok((found, manifests.iter().flat_map(|(kind, manifest)| oversized_volumes(kind, manifest)).collect()))
     }
 }

@@ -1,108 +1,188 @@
-//! The commands that a container runs, as words. Of a shell's script only what it takes to find the options of a runtime: quotes,
-//! variables, and one command after the other.
+//! The commands that a container runs, as words. `shlex` handles quoting, escapes and comments. This module adds only what is
+//! needed to find a runtime's options: command separators and variables. Anything else becomes a [`Hidden::Unparsed`] marker.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::Hidden;
 use super::environment::{expand, items, text};
 
-const SHELLS: [&str; 6] = ["sh", "bash", "ash", "dash", "zsh", "ksh"];
-/// What may stand before a command and its variables.
-const BEFORE: [&str; 6] = ["env", "exec", "export", "then", "do", "nohup"];
+/// Programs that run the argument of `-c` as a script.
+const SHELLS: [&str; 8] = ["sh", "bash", "ash", "dash", "zsh", "ksh", "su", "runuser"];
+/// Words that can precede a command and its variable assignments.
+const PREFIXES: [&str; 12] =
+    ["env", "exec", "export", "nohup", "if", "then", "elif", "else", "while", "until", "do", "{"];
+/// Programs that mention a runtime without starting it.
+const INERT: [&str; 6] = ["echo", "printf", "which", "type", "test", "["];
+const SEPARATORS: [char; 6] = [';', '&', '|', '\n', '(', ')'];
+/// Limits on the length of a script or variable, and on nested shells.
+const MAX_LENGTH: usize = 32 << 10;
+const MAX_DEPTH: usize = 4;
 
-type Values = BTreeMap<String, String>;
+pub(super) type Values = BTreeMap<String, String>;
 
-/// Variables that are set on the way are put to the others.
-pub(super) fn commands(container: &Value, values: &mut Values) -> Vec<Vec<String>> {
-    let words = items(&container["command"]).chain(items(&container["args"]));
-    let words = words.map(|word| expand(text(word), values)).collect::<Vec<_>>();
-    let shell = words.iter().position(|word| SHELLS.contains(&program(word)));
-    let script = shell.and_then(|shell| {
-        let flags = words[shell..].iter().position(|word| word.starts_with('-') && word.ends_with('c'))?;
-        words.get(shell + flags + 1)
-    });
-    let Some(script) = script else { return vec![begun(words, values)] };
-    let pieces = cut(script, |c| matches!(c, ';' | '&' | '|' | '\n' | '(' | ')'));
-    pieces.into_iter().map(|piece| begun(split(&of_shell(piece, values)), values)).collect()
+#[derive(Debug)]
+pub(super) struct Command {
+    pub words: Vec<String>,
+    pub environment: Values,
 }
 
-/// The last part of a path.
+pub(super) fn commands(container: &Value, environment: &Values) -> Vec<Command> {
+    let words = items(&container["command"]).chain(items(&container["args"]));
+    let words = words.map(|word| expand(text(word), environment)).collect();
+    let mut commands = resolve(Command::new(words, environment), 0);
+    if commands.is_empty() {
+        commands.push(Command::new(Vec::new(), environment));
+    }
+    commands
+}
+
+/// The last component of a path.
 pub(super) fn program(word: &str) -> &str {
     word.rsplit('/').next().unwrap_or(word)
 }
 
-/// The command without the variables that are set for it.
-fn begun(words: Vec<String>, values: &mut Values) -> Vec<String> {
-    let mut words = words.into_iter().peekable();
-    while let Some(word) = words.next_if(|word| BEFORE.contains(&program(word)) || assignment(word).is_some()) {
-        if let Some((name, value)) = assignment(&word) {
-            values.insert(name.to_owned(), value.to_owned());
+/// The options in a variable such as `JAVA_TOOL_OPTIONS`.
+pub(super) fn split(text: &str) -> Vec<String> {
+    shlex::split(text).unwrap_or_else(|| vec![unparsed()])
+}
+
+fn unparsed() -> String {
+    Hidden::Unparsed.mark().to_string()
+}
+
+impl Command {
+    /// Moves leading assignments from the words into the environment.
+    fn new(words: Vec<String>, environment: &Values) -> Self {
+        let (mut words, mut environment) = (words.into_iter().peekable(), environment.clone());
+        while let Some(word) = words.next_if(|word| PREFIXES.contains(&program(word)) || assignment(word).is_some()) {
+            environment.extend(assignment(&word).map(|(name, value)| (name.to_owned(), value.to_owned())));
+        }
+        Self { words: words.collect(), environment }
+    }
+
+    /// The script that the command passes to a shell.
+    fn script(&self) -> Option<String> {
+        if self.words.first()? == "eval" {
+            return Some(self.words[1..].join(" "));
+        }
+        let shell = self.words.iter().position(|word| SHELLS.contains(&program(word)))?;
+        let is_c = |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
+        let mut rest = self.words[shell..].iter().skip_while(|word| !is_c(word));
+        rest.find(|word| !word.starts_with('-') && *word != "pipefail").cloned()
+    }
+}
+
+/// Replaces a shell invocation with the commands of its script.
+fn resolve(command: Command, depth: usize) -> Vec<Command> {
+    let Some(script) = command.script() else { return vec![command] };
+    let mut environment = command.environment;
+    let statements = (depth < MAX_DEPTH && script.len() <= MAX_LENGTH).then(|| statements(&script)).flatten();
+    let Some(statements) = statements else { return unparsable(&script, &environment) };
+    let (mut commands, mut open_blocks) = (Vec::new(), 0_usize);
+    for Statement { words, follows_or } in statements {
+        match words.iter().map(String::as_str).find(|word| !["then", "else", "do"].contains(word)) {
+            Some("if" | "case" | "for" | "while" | "until") => open_blocks += 1,
+            Some("fi" | "esac" | "done") => open_blocks = open_blocks.saturating_sub(1),
+            _ => {}
+        }
+        let words = words.iter().flat_map(|word| expand_word(word, &environment)).collect();
+        let command = Command::new(words, &environment);
+        match command.words.first() {
+            Some(first) if INERT.contains(&program(first)) => {}
+            Some(_) => commands.extend(resolve(command, depth + 1)),
+            // A conditional assignment leaves the value unknown.
+            None if open_blocks > 0 || follows_or => {
+                for (name, value) in command.environment {
+                    if environment.get(&name) != Some(&value) {
+                        environment.insert(name, unparsed());
+                    }
+                }
+            }
+            None => environment = command.environment,
         }
     }
-    words.collect()
+    commands
+}
+
+/// Each runtime that the script mentions, with unknown options.
+fn unparsable(script: &str, environment: &Values) -> Vec<Command> {
+    let words = script.split(|c: char| !c.is_ascii_alphanumeric()).map(str::to_ascii_lowercase).collect::<Vec<_>>();
+    let runtimes = ["java", "node"].into_iter().filter(|runtime| words.iter().any(|word| word == runtime));
+    runtimes.map(|runtime| Command::new(vec![runtime.to_owned(), unparsed()], environment)).collect()
+}
+
+struct Statement {
+    words: Vec<String>,
+    /// It runs only if the previous statement failed (`||`).
+    follows_or: bool,
+}
+
+/// Splits a script at separators that are not quoted, escaped or commented out. `None` if it cannot be parsed.
+fn statements(script: &str) -> Option<Vec<Statement>> {
+    let script = mask_substitutions(script) + "\n";
+    let (mut statements, mut start) = (Vec::new(), 0);
+    for (end, separator) in script.match_indices(SEPARATORS) {
+        let text = &script[start..end];
+        let Some(mut words) = shlex::split(text) else { continue };
+        let is_in_comment = || shlex::split(&format!("{text} x")).is_some_and(|more| more.len() == words.len());
+        if separator != "\n" && is_in_comment() {
+            continue;
+        }
+        // A line continuation between two words yields an empty word.
+        words.retain(|word| !word.is_empty());
+        statements.push(Statement { words, follows_or: script[..start].ends_with("||") });
+        start = end + 1;
+    }
+    (start == script.len()).then_some(statements)
+}
+
+/// Replaces each command substitution that ends on its line with a marker.
+fn mask_substitutions(script: &str) -> String {
+    let (mut masked, mut rest) = (String::new(), script);
+    while let Some(start) = rest.find(['`', '$']) {
+        masked.push_str(&rest[..start]);
+        let (opener, tail) = rest[start..].split_at(1);
+        let line = tail.lines().next().unwrap_or_default();
+        let mut depth = 0;
+        let closes = |c: char| {
+            depth += i32::from(c == '(') - i32::from(c == ')');
+            depth == 0
+        };
+        let end = if opener == "`" { line.find('`') } else { line.find(closes).filter(|_| line.starts_with('(')) };
+        masked.push_str(&end.map_or_else(|| opener.to_owned(), |_| unparsed()));
+        rest = end.map_or(tail, |end| &tail[end + 1..]);
+    }
+    masked + rest
+}
+
+fn is_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 fn assignment(word: &str) -> Option<(&str, &str)> {
-    let (name, value) = word.split_once('=')?;
-    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    is_name.then_some((name, value))
+    word.split_once('=').filter(|(name, _)| is_name(name))
 }
 
-/// `$NAME`, `${NAME}` and `${NAME:-VALUE}`. What the pod does not set may be set in the image: it is taken for empty.
-fn of_shell(script: &str, values: &Values) -> String {
-    let mut out = String::new();
-    let mut rest = script;
-    while let Some(at) = rest.find('$') {
-        out.push_str(&rest[..at]);
-        rest = &rest[at + 1..];
-        let braces = rest.strip_prefix('{').and_then(|inner| inner.split_once('}'));
-        let (inner, after) = braces.unwrap_or_else(|| {
-            rest.split_at(rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len()))
+/// Expands `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. A variable that the pod does not set is unknown, because the image may set it.
+fn expand_word(word: &str, values: &Values) -> Vec<String> {
+    let (mut expanded, mut rest, unknown) = (String::new(), word, unparsed());
+    while let Some((before, tail)) = rest.split_once('$') {
+        let braced = tail.strip_prefix('{').and_then(|inner| inner.split_once('}'));
+        let (inner, after) = braced.unwrap_or_else(|| {
+            tail.split_at(tail.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(tail.len()))
         });
-        let (name, default) = inner.split_once('-').unwrap_or((inner, ""));
-        out.push_str(values.get(name.trim_end_matches(':')).map_or(default, String::as_str));
+        let (name, default) = inner.split_once('-').unwrap_or((inner, &unknown));
+        let value = values.get(name.trim_end_matches(':')).filter(|value| !(value.is_empty() && name.ends_with(':')));
+        let default = if is_name(name.trim_end_matches(':')) && !default.contains('$') { default } else { &unknown };
+        expanded.extend([before, value.map_or(default, String::as_str)]);
+        if expanded.len() > MAX_LENGTH {
+            return vec![unknown];
+        }
         rest = after;
     }
-    out + rest
-}
-
-/// Words as a shell makes them, and runtimes of the options in a variable.
-pub(super) fn split(text: &str) -> Vec<String> {
-    cut(text, char::is_whitespace).into_iter().map(bare).collect()
-}
-
-/// Pieces between such characters outside of quotes; never an empty one.
-fn cut(text: &str, ends: impl Fn(char) -> bool) -> Vec<&str> {
-    let (mut quote, mut escaped) = (None, false);
-    let pieces = text.split(|c: char| {
-        let was_escaped = escaped;
-        escaped = c == '\\' && !was_escaped && quote != Some('\'');
-        if was_escaped {
-            return false;
-        }
-        match quote {
-            Some(open) if open == c => quote = None,
-            None if matches!(c, '\'' | '"') => quote = Some(c),
-            Some(_) => {}
-            None => return ends(c),
-        }
-        false
-    });
-    pieces.filter(|piece| !piece.trim().is_empty()).collect()
-}
-
-/// Without its quotes.
-fn bare(word: &str) -> String {
-    let (mut out, mut quote) = (String::new(), None);
-    let mut rest = word.chars();
-    while let Some(c) = rest.next() {
-        match quote {
-            Some(open) if open == c => quote = None,
-            None if matches!(c, '\'' | '"') => quote = Some(c),
-            None | Some('"') if c == '\\' => out.extend(rest.next()),
-            _ => out.push(c),
-        }
-    }
-    out
+    expanded.push_str(rest);
+    // Quotes are gone at this point, so only a word that begins with a variable is split into fields.
+    if word.starts_with('$') { expanded.split_whitespace().map(str::to_owned).collect() } else { vec![expanded] }
 }

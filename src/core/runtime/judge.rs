@@ -50,6 +50,7 @@ impl Found {
         match self.heap.most {
             Most::Unknown(_) => Verdict::Unknown,
             Most::Bytes(heap) | Most::OfLimit(heap) if self.after < heap => Verdict::TooSmall,
+            Most::Bytes(_) | Most::OfLimit(_) if self.heap.may_be_larger => Verdict::Unknown,
             Most::Bytes(heap) | Most::OfLimit(heap) if self.after < enough_for(heap) => Verdict::Tight,
             Most::Bytes(_) | Most::OfLimit(_) => Verdict::Fits,
         }
@@ -77,7 +78,7 @@ impl Found {
             is_known && other.container == self.container && other.heap.runtime != self.heap.runtime
         };
         let shrinks = self.before.is_none_or(|before| self.after < before);
-        self.verdict() == Verdict::TooSmall && shrinks && !all.iter().any(is_other)
+        self.verdict() == Verdict::TooSmall && shrinks && !self.heap.is_default() && !all.iter().any(is_other)
     }
 
     fn objection(&self, workload: &WorkloadRef) -> Option<Objection> {
@@ -98,9 +99,17 @@ impl Found {
         let Self { container, after, .. } = self;
         let (heap, setting, limit) = (self.heap(), self.setting(), Key::LimitsMemory.show(*after));
         let most = match self.heap.most {
+            Most::Bytes(_) | Most::OfLimit(_) if self.verdict() == Verdict::Unknown => {
+                let reason = format!("options that cannot be resolved may override {setting}");
+                return vec![format!(
+                    "container {container}: {reason}: it is unknown whether {heap} fits limits.memory {limit}"
+                )];
+            }
             Most::Bytes(most) | Most::OfLimit(most) => most,
             // Most environments have something else in their Secrets.
-            Most::Unknown(_) if self.heap.runtime.is_none() && self.before.is_some_and(|before| before <= *after) => {
+            Most::Unknown(_)
+                if self.heap.setting == "envFrom" && self.before.is_some_and(|before| before <= *after) =>
+            {
                 return Vec::new();
             }
             Most::Unknown(hidden) => {
@@ -108,6 +117,7 @@ impl Found {
                     Hidden::Secret => "comes from a Secret, which is never read",
                     Hidden::ConfigMap => "comes from a ConfigMap that cannot be read",
                     Hidden::Start => "depends on what the container was started with, which is not known",
+                    Hidden::Unparsed => "cannot be parsed or resolved",
                 };
                 let sentence = format!("{setting} {why}: it is unknown whether {heap} fits limits.memory {limit}");
                 return vec![format!("container {container}: {sentence}")];

@@ -8,11 +8,12 @@ use super::commands::commands;
 use super::environment::{ConfigMaps, Environment, items, text};
 use super::judge::Found;
 use super::settings::heaps;
+use super::start_limit::{at_start, limit_of};
 use super::{Heap, Most};
 use crate::core::eligibility::Eligible;
+use crate::core::journal::RunSummary;
 use crate::core::plan::Plan;
 use crate::core::pod::{PodUid, PodView};
-use crate::core::quantity::Bytes;
 use crate::core::resources::Key;
 use crate::core::workload::WorkloadView;
 
@@ -54,52 +55,33 @@ impl Kind<'_> {
 }
 
 /// What the runtimes in such pods were told, and what they are to have.
-pub fn look(kind: &Kind<'_>, manifest: &Value, maps: &ConfigMaps, workload: &WorkloadView) -> Vec<Found> {
+pub fn look(
+    kind: &Kind<'_>,
+    manifest: &Value,
+    maps: &ConfigMaps,
+    workload: &WorkloadView,
+    runs: &[RunSummary],
+) -> Vec<Found> {
     let mut found = Vec::new();
     for (container, after) in kind.containers(manifest) {
         let name = text(&container["name"]);
         let restarts = kind.to.restarts.iter().any(|restarts| restarts == name);
         // A runtime that starts anew counts from the new limit.
-        let limit = if restarts { Some(after) } else { at_start(kind.pod, manifest, container, workload) };
-        let mut environment = Environment::of(container, maps, limit);
-        let commands = commands(container, &mut environment.values);
-        let mut heaps = heaps(&commands, &environment.values, limit);
-        let is_known = heaps.iter().any(|heap| !matches!(heap.most, Most::Unknown(_)));
-        if let (false, Some(hidden)) = (is_known, environment.hidden) {
-            heaps.push(Heap { runtime: None, setting: "envFrom", variable: None, most: Most::Unknown(hidden) });
+        let limit = if restarts { Some(after) } else { at_start(kind.pod, manifest, container, workload, runs) };
+        let environment = Environment::of(container, maps, limit);
+        let mut heaps = heaps(&commands(container, &environment.values), limit);
+        let is_explicit = heaps.iter().any(|heap| heap.most.bytes().is_some() && !heap.is_default());
+        if let (false, Some(hidden)) = (is_explicit, environment.hidden) {
+            let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
+            heaps.retain(|heap| !heap.is_default());
+            let most = Most::Unknown(hidden);
+            heaps.push(Heap { runtime, setting: "envFrom", variable: None, most, may_be_larger: false });
         }
         let before = limit_of(container);
         let one = |heap| Found { container: name.to_owned(), pods: kind.pods, before, after, restarts, heap };
         found.extend(heaps.into_iter().map(one));
     }
     found
-}
-
-fn limit_of(container: &Value) -> Option<u64> {
-    let limit = Bytes::parse(text(&container["resources"]["limits"]["memory"])).ok()?.get();
-    Some(limit).filter(|limit| *limit > 0)
-}
-
-/// The memory limit that a running container was started with: that of today, unless the pod was resized since. Then it is
-/// what the template gave it, if that can be trusted.
-fn at_start(pod: &PodView, manifest: &Value, container: &Value, workload: &WorkloadView) -> Option<u64> {
-    let name = text(&container["name"]);
-    let resizes = items(&manifest["metadata"]["managedFields"]).filter(|entry| entry["subresource"] == "resize");
-    let resized = resizes.map(|entry| text(&entry["time"])).max();
-    let status = &manifest["status"];
-    let mut statuses = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
-    let status = statuses.find(|status| status["name"] == name);
-    let started = status.map_or("", |status| text(&status["state"]["running"]["startedAt"]));
-    // Both are written as `2026-12-01T08:00:00Z`.
-    if resized.is_none_or(|resized| resized < started) {
-        return limit_of(container);
-    }
-    let is_first = status.is_some_and(|status| status["restartCount"] == 0);
-    // The values of a run may have come into the template after the pod.
-    let is_of_template =
-        workload.carries.is_none() && pod.template_hash.as_deref() == workload.template_hash.as_deref();
-    let template = workload.template.get(name).filter(|_| is_first && is_of_template);
-    template.and_then(|block| block.get(Key::LimitsMemory))
 }
 
 #[cfg(test)]

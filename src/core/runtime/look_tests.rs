@@ -29,8 +29,10 @@ fn told(options: &str, template: &str, to: &str, resized: Option<&str>, restarts
         ]},
     });
     let kinds = kinds(&facts.plan, &pods);
-    let found =
-        kinds.iter().flat_map(|kind| look(kind, &manifest, &ConfigMaps::new(), &facts.workload)).collect::<Vec<_>>();
+    let found = kinds
+        .iter()
+        .flat_map(|kind| look(kind, &manifest, &ConfigMaps::new(), &facts.workload, &[]))
+        .collect::<Vec<_>>();
     let objections = objections(&found, &facts.workload.reference).into_iter();
     let objections = objections.map(|one| format!("refused: {} [{}]", one.sentence, one.hints.join("; ")));
     objections.chain(notes(&found)).collect::<Vec<_>>().join("\n")

@@ -6,6 +6,8 @@ mod environment;
 mod judge;
 mod look;
 mod settings;
+mod start_limit;
+mod volumes;
 
 use std::fmt;
 
@@ -14,6 +16,7 @@ use serde::Serialize;
 pub use environment::{ConfigMaps, config_maps};
 pub use judge::{Found, Verdict, notes, objections};
 pub use look::{Kind, kinds, look};
+pub use volumes::{OversizedVolumes, oversized_volumes};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub enum Runtime {
@@ -55,6 +58,16 @@ pub struct Heap {
     /// The variable that the option stands in; `None`: the command line.
     pub variable: Option<&'static str>,
     pub most: Most,
+    /// Options that could not be resolved may override the setting.
+    #[serde(skip)]
+    pub may_be_larger: bool,
+}
+
+impl Heap {
+    /// The pod sets no heap option, although the image may.
+    fn is_default(&self) -> bool {
+        self.setting == settings::JVM_DEFAULT
+    }
 }
 
 /// How far the heap may grow.
@@ -67,6 +80,15 @@ pub enum Most {
     Unknown(Hidden),
 }
 
+impl Most {
+    const fn bytes(self) -> Option<u64> {
+        match self {
+            Self::Bytes(bytes) | Self::OfLimit(bytes) => Some(bytes),
+            Self::Unknown(_) => None,
+        }
+    }
+}
+
 /// Where a value comes from that is not known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -77,10 +99,12 @@ pub enum Hidden {
     ConfigMap,
     /// A field of the pod, or the memory limit that the container was started with.
     Start,
+    /// A command, variable or options file that cannot be parsed or resolved.
+    Unparsed,
 }
 
 impl Hidden {
-    const ALL: [Self; 3] = [Self::Secret, Self::ConfigMap, Self::Start];
+    const ALL: [Self; 4] = [Self::Secret, Self::ConfigMap, Self::Start, Self::Unparsed];
 
     /// Stands in a text for what is not known. No environment has these characters.
     const fn mark(self) -> char {
@@ -88,6 +112,7 @@ impl Hidden {
             Self::Secret => '\u{1}',
             Self::ConfigMap => '\u{2}',
             Self::Start => '\u{3}',
+            Self::Unparsed => '\u{4}',
         }
     }
 

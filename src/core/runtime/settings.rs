@@ -1,10 +1,9 @@
-//! What runtimes read when they start, with the precedence that each of them has. The JVM: `JAVA_TOOL_OPTIONS`, then
-//! `JDK_JAVA_OPTIONS`, then the command line, then `_JAVA_OPTIONS`; the last one wins, and a size wins over a share. Node.js: the
-//! command line wins over `NODE_OPTIONS`, and a share over a size.
+//! Heap settings, in each runtime's order of precedence.
+//!
+//! JVM: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the command line, then `_JAVA_OPTIONS`. The last one wins, and a size overrides a
+//! percentage. Node.js: the command line overrides `NODE_OPTIONS`, and a percentage overrides a size.
 
-use std::collections::BTreeMap;
-
-use super::commands::{program, split};
+use super::commands::{Command, Values, program, split};
 use super::{Heap, Hidden, Most, Runtime};
 
 const BEFORE_COMMAND: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
@@ -12,166 +11,226 @@ const AFTER_COMMAND: &str = "_JAVA_OPTIONS";
 const NODE: &str = "NODE_OPTIONS";
 const GO: &str = "GOMEMLIMIT";
 
-/// The variables that a runtime reads by itself.
+/// The variables that the runtimes read.
 pub(super) const VARIABLES: [&str; 5] = [BEFORE_COMMAND[0], BEFORE_COMMAND[1], AFTER_COMMAND, NODE, GO];
 
-const JAVA: [&str; 1] = ["java"];
-const NODES: [&str; 2] = ["node", "nodejs"];
+/// The name of the setting if a JVM has no heap option.
+pub(super) const JVM_DEFAULT: &str = "the default, 25% of the limit at startup";
 
-/// Options whose value is the next word.
-const JAVA_TAKES: [&str; 9] = [
-    "-cp",
-    "-classpath",
-    "--class-path",
-    "-p",
-    "--module-path",
-    "--add-modules",
-    "--add-opens",
-    "--add-exports",
-    "--add-reads",
-];
-const NODE_TAKES: [&str; 7] =
-    ["-r", "--require", "--import", "--loader", "--experimental-loader", "-C", "--conditions"];
+struct Launcher {
+    programs: &'static [&'static str],
+    /// Options whose value is the next word.
+    options_with_value: &'static [&'static str],
+}
 
-type Values = BTreeMap<String, String>;
+const JAVA: Launcher = Launcher {
+    programs: &["java"],
+    options_with_value: &[
+        "-cp",
+        "-classpath",
+        "--class-path",
+        "-p",
+        "--module-path",
+        "--upgrade-module-path",
+        "--patch-module",
+        "--limit-modules",
+        "--add-modules",
+        "--add-opens",
+        "--add-exports",
+        "--add-reads",
+        "--enable-native-access",
+        "--source",
+    ],
+};
+const NODE_JS: Launcher = Launcher {
+    programs: &["node", "nodejs"],
+    options_with_value: &["-r", "--require", "--import", "--loader", "--experimental-loader", "-C", "--conditions"],
+};
 
-/// What every runtime in the container was told. `limit`: the memory limit that it was started with.
-pub(super) fn heaps(commands: &[Vec<String>], values: &Values, limit: Option<u64>) -> Vec<Heap> {
-    let runs = |programs: &[&str]| commands.iter().flatten().any(|word| programs.contains(&program(word)));
-    let (runs_java, runs_node) = (runs(&JAVA), runs(&NODES));
-    // Containers of all sorts may share one environment: where a runtime is seen to start, only its own settings count.
-    let jvm = jvm(commands, values, limit).filter(|_| runs_java || !runs_node);
-    let node = node(commands, values, limit).filter(|_| runs_node || !runs_java);
-    let go = go(values).filter(|_| !runs_java && !runs_node);
+impl Launcher {
+    /// The runtime's arguments, if the command starts it for more than its version.
+    fn arguments<'a>(&self, command: &'a Command) -> Option<&'a [String]> {
+        let start = command.words.iter().position(|word| self.programs.contains(&program(word)))?;
+        let arguments = &command.words[start + 1..];
+        arguments.first().is_none_or(|first| !["-version", "--version", "-v"].contains(&&**first)).then_some(arguments)
+    }
+
+    fn options(&self, command: &Command) -> Vec<RuntimeOption> {
+        let Some(arguments) = self.arguments(command) else {
+            // An entrypoint script may pass any option on to the runtime.
+            return command
+                .words
+                .iter()
+                .filter(|word| word.starts_with('-'))
+                .map(|word| (word.clone(), None))
+                .collect();
+        };
+        let (mut options, mut words) = (Vec::<RuntimeOption>::new(), arguments.iter());
+        while let Some(word) = words.next() {
+            let is_jar = options.last().is_some_and(|(last, _)| last == "-jar");
+            let is_unresolved = word.chars().all(|c| Hidden::within(&c.to_string()).is_some());
+            if !word.starts_with(['-', '@']) && (is_jar || !is_unresolved) {
+                break;
+            }
+            options.push((word.clone(), None));
+            if self.options_with_value.contains(&&**word) {
+                words.next();
+            }
+        }
+        options
+    }
+
+    /// The largest heap of any command, since it is not known which branch of a script runs.
+    fn largest(&self, commands: &[Command], heap: impl Fn(&Command, &Values) -> Option<Heap>) -> Option<Heap> {
+        let is_started = commands.iter().any(|command| self.arguments(command).is_some());
+        let none = Values::new();
+        let of = |command: &Command| {
+            let is_other_program = is_started && self.arguments(command).is_none();
+            heap(command, if is_other_program { &none } else { &command.environment })
+        };
+        let heaps = commands.iter().filter_map(of).collect::<Vec<_>>();
+        let may_be_larger = heaps.iter().any(|heap| heap.may_be_larger || heap.most.bytes().is_none());
+        let largest = heaps
+            .into_iter()
+            .max_by_key(|heap| (heap.most.bytes().filter(|_| !heap.is_default()), heap.most.bytes()))?;
+        Some(Heap { may_be_larger, ..largest })
+    }
+}
+
+/// The heap of each runtime in the container. `limit` is the memory limit that the container started with.
+pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
+    let runs = |launcher: &Launcher| commands.iter().any(|command| launcher.arguments(command).is_some());
+    let (runs_java, runs_node) = (runs(&JAVA), runs(&NODE_JS));
+    // Containers often share one environment, so ignore the settings of a runtime that the command does not start.
+    let jvm = JAVA.largest(commands, |command, values| jvm(command, values, limit)).filter(|_| runs_java || !runs_node);
+    let node = NODE_JS.largest(commands, |command, values| node(command, values, limit));
+    let node = node.filter(|_| runs_node || !runs_java);
+    let go = commands.iter().rev().find_map(|command| go(&command.environment)).filter(|_| !runs_java && !runs_node);
     [jvm, node, go].into_iter().flatten().collect()
 }
 
-/// An option, and the variable that it stands in.
-type Told = (String, Option<&'static str>);
+/// An option, and the variable that holds it.
+type RuntimeOption = (String, Option<&'static str>);
 
-fn told_by(values: &Values, variable: &'static str) -> Vec<Told> {
+fn options_in(values: &Values, variable: &'static str) -> Vec<RuntimeOption> {
     let options = values.get(variable).map(|text| split(text)).unwrap_or_default();
     options.into_iter().map(|option| (option, Some(variable))).collect()
 }
 
-/// The options of a program on the command lines. Who starts it is not always seen: then every word may be one.
-fn told_to(commands: &[Vec<String>], programs: &[&str], takes: &[&str]) -> Vec<Told> {
-    let mut found = Vec::new();
-    for command in commands {
-        let Some(start) = command.iter().position(|word| programs.contains(&program(word))) else {
-            // A secret among the words of an unknown program says nothing of a heap.
-            let options = command.iter().filter(|word| word.starts_with('-'));
-            found.extend(options.map(|word| (word.clone(), None)));
-            continue;
-        };
-        let mut words = command[start + 1..].iter();
-        while let Some(word) = words.next().filter(|word| word.starts_with('-') || Hidden::within(word).is_some()) {
-            found.push((word.clone(), None));
-            if takes.contains(&&**word) {
-                words.next();
-            }
-            if word == "-jar" {
-                break;
-            }
-        }
-    }
-    found
-}
-
-/// One thing that was told, and where.
 #[derive(Clone, Copy)]
-struct Setting<T> {
+struct Setting {
     name: &'static str,
     variable: Option<&'static str>,
-    value: Result<T, Hidden>,
+    value: Result<u64, Hidden>,
 }
 
-/// What stands behind an option: a value, something hidden, or nothing that the runtime would take.
-fn read<T>(text: &str, parse: impl Fn(&str) -> Option<T>) -> Option<Result<T, Hidden>> {
-    Hidden::within(text).map(Err).or_else(|| parse(text).map(Ok))
-}
-
-fn jvm(commands: &[Vec<String>], values: &Values, limit: Option<u64>) -> Option<Heap> {
-    let before = BEFORE_COMMAND.into_iter().flat_map(|variable| told_by(values, variable));
-    let told = before.chain(told_to(commands, &JAVA, &JAVA_TAKES)).chain(told_by(values, AFTER_COMMAND));
-    let (mut size, mut share, mut small, mut ram) = (None, None, 50_000, u64::MAX);
-    for (option, variable) in told {
-        let set = |name, text| read(text, jvm_size).map(|value| Setting { name, variable, value });
-        if let Some(text) = option.strip_prefix("-Xmx") {
-            size = set("-Xmx", text).or(size);
-        } else if let Some(text) = option.strip_prefix("-XX:MaxHeapSize=") {
-            size = set("-XX:MaxHeapSize", text).or(size);
-        } else if let Some(text) = option.strip_prefix("-XX:MaxRAMPercentage=") {
-            let value = read(text, thousandths);
-            share = value.map(|value| Setting { name: "-XX:MaxRAMPercentage", variable, value }).or(share);
-        } else if let Some(text) = option.strip_prefix("-XX:MinRAMPercentage=") {
-            small = thousandths(text).unwrap_or(small);
-        } else if let Some(text) = option.strip_prefix("-XX:MaxRAM=") {
-            ram = jvm_size(text).unwrap_or(ram);
-        } else if let Some(hidden) = Hidden::within(&option).filter(|_| !option.starts_with('-')) {
-            // Any options at all.
-            size = Some(Setting { name: variable.unwrap_or("an option"), variable: None, value: Err(hidden) });
-        }
+impl Setting {
+    fn parse(name: &'static str, variable: Option<&'static str>, text: &str, parse: fn(&str) -> Option<u64>) -> Self {
+        let value = Hidden::within(text).map_or_else(|| parse(text).ok_or(Hidden::Unparsed), Err);
+        Self { name, variable, value }
     }
-    let of_size = size.map(|size| heap(Runtime::Jvm, size, Most::Bytes));
-    of_size.or_else(|| {
-        let share = share?;
-        let value = share.value.and_then(|share| Ok(jvm_share(limit.ok_or(Hidden::Start)?.min(ram), share, small)));
-        Some(heap(Runtime::Jvm, Setting { value, ..share }, Most::OfLimit))
-    })
-}
 
-fn heap(runtime: Runtime, setting: Setting<u64>, most: impl Fn(u64) -> Most) -> Heap {
-    let Setting { name, variable, value } = setting;
-    Heap { runtime: Some(runtime), setting: name, variable, most: value.map_or_else(Most::Unknown, most) }
-}
-
-/// The smallest heap that a 64-bit `HotSpot` gives itself where there is enough memory for it.
-const LEAST_HEAP: u64 = 130_862_280;
-
-/// `set_heap_size` of `HotSpot`: with little memory another share counts, `-XX:MinRAMPercentage`.
-fn jvm_share(memory: u64, share: u64, small: u64) -> u64 {
-    let least = part(memory, small);
-    if least < LEAST_HEAP { least } else { part(memory, share).max(LEAST_HEAP) }
-}
-
-/// `share`: thousandths of a percent.
-fn part(memory: u64, share: u64) -> u64 {
-    u64::try_from(u128::from(memory) * u128::from(share) / 100_000).unwrap_or(u64::MAX)
-}
-
-fn node(commands: &[Vec<String>], values: &Values, limit: Option<u64>) -> Option<Heap> {
-    let told = told_by(values, NODE).into_iter().chain(told_to(commands, &NODES, &NODE_TAKES));
-    let (mut size, mut share) = (None, None);
-    for (option, variable) in told {
-        let (name, text) = option.split_once('=').unwrap_or((&option, ""));
-        match &*name.replace('_', "-") {
-            "--max-old-space-size" => {
-                let value = read(text, |text| text.parse::<u64>().ok()?.checked_mul(1 << 20).filter(|size| *size > 0));
-                size = value.map(|value| Setting { name: "--max-old-space-size", variable, value }).or(size);
-            }
-            "--max-old-space-size-percentage" => {
-                let value = read(text, thousandths);
-                let name = "--max-old-space-size-percentage";
-                share = value.map(|value| Setting { name, variable, value }).or(share);
-            }
-            _ => {
-                if let Some(hidden) = Hidden::within(&option).filter(|_| !option.starts_with('-')) {
-                    size = Some(Setting { name: variable.unwrap_or("an option"), variable: None, value: Err(hidden) });
-                }
-            }
-        }
+    /// A word that may stand for any options: an unresolved variable or an options file.
+    fn unresolved((option, variable): &RuntimeOption) -> Option<Self> {
+        let is_file = ["@", "-XX:Flags=", "-XX:VMOptionsFile="].iter().any(|prefix| option.starts_with(prefix));
+        let hidden = Hidden::within(option).filter(|_| !option.starts_with('-'));
+        let hidden = hidden.or(is_file.then_some(Hidden::Unparsed))?;
+        Some(Self { name: variable.unwrap_or("an option"), variable: None, value: Err(hidden) })
     }
-    let of_share = share.map(|share| {
-        let value = share.value.and_then(|share| Ok(part(limit.ok_or(Hidden::Start)?, share)));
-        heap(Runtime::Node, Setting { value, ..share }, Most::OfLimit)
+
+    fn heap(self, runtime: Runtime, most: fn(u64) -> Most) -> Heap {
+        let most = self.value.map_or_else(Most::Unknown, most);
+        Heap { runtime: Some(runtime), setting: self.name, variable: self.variable, most, may_be_larger: false }
+    }
+}
+
+/// Accounts for unresolved options that could override `heap`.
+fn unless_overridden(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Setting>) -> Option<Heap> {
+    let Some(unresolved) = unresolved else { return heap };
+    match heap.filter(|heap| !heap.is_default() && unresolved.value == Err(Hidden::Unparsed)) {
+        // Usually an optional `$JAVA_OPTS`: the explicit setting still refuses a limit that is too small.
+        Some(heap) => Some(Heap { may_be_larger: true, ..heap }),
+        None => Some(unresolved.heap(runtime, Most::Bytes)),
+    }
+}
+
+fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
+    let before = BEFORE_COMMAND.into_iter().flat_map(|variable| options_in(values, variable));
+    let options = before.chain(JAVA.options(command)).chain(options_in(values, AFTER_COMMAND));
+    let (mut size, mut initial, mut percentage, mut unresolved) = (None, None, None, None);
+    let (mut min_percentage, mut max_ram, mut memory) = (50_000, None, limit);
+    for option in options {
+        let setting = |names: &[&'static str], parse| {
+            let (name, text) = names.iter().find_map(|name| Some((name, option.0.strip_prefix(name)?)))?;
+            Some(Setting::parse(name.trim_end_matches('='), option.1, text, parse))
+        };
+        if let Some(found) = setting(&["-Xmx", "-XX:MaxHeapSize="], jvm_size) {
+            (size, unresolved) = (Some(found), None);
+        }
+        initial = setting(&["-Xms", "-XX:InitialHeapSize="], jvm_size).or(initial);
+        max_ram = setting(&["-XX:MaxRAM="], jvm_size).or(max_ram);
+        let fraction = setting(&["-XX:MaxRAMFraction="], |text| 100_000_u64.checked_div(text.parse().ok()?));
+        percentage = setting(&["-XX:MaxRAMPercentage="], thousandths).or(fraction).or(percentage);
+        let minimum = setting(&["-XX:MinRAMPercentage="], thousandths);
+        min_percentage = minimum.and_then(|found| found.value.ok()).unwrap_or(min_percentage);
+        memory = memory.filter(|_| option.0 != "-XX:-UseContainerSupport");
+        unresolved = Setting::unresolved(&option).or(unresolved);
+    }
+    let is_jvm = JAVA.arguments(command).is_some() || initial.is_some() || max_ram.is_some();
+    let default = is_jvm.then_some(Setting { name: JVM_DEFAULT, variable: None, value: Ok(25_000) });
+    let computed = percentage.or(default).map(|setting| {
+        // `-XX:MaxRAM` replaces the container's limit, even if it is larger.
+        let memory = max_ram.map_or(memory.ok_or(Hidden::Start), |max_ram| max_ram.value);
+        let value = setting.value.and_then(|percentage| Ok(jvm_share(memory?, percentage, min_percentage)));
+        let exceeds = |initial: &Setting| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
+        match (initial.filter(exceeds), max_ram) {
+            // The maximum heap is never below the initial heap.
+            (Some(initial), _) => Heap { may_be_larger: value.is_err(), ..initial.heap(Runtime::Jvm, Most::Bytes) },
+            (None, Some(max_ram)) => Setting { value, ..percentage.unwrap_or(max_ram) }.heap(Runtime::Jvm, Most::Bytes),
+            (None, None) => Setting { value, ..setting }.heap(Runtime::Jvm, Most::OfLimit),
+        }
     });
-    of_share.or_else(|| Some(heap(Runtime::Node, size?, Most::Bytes)))
+    let unresolved = unresolved.or(initial.filter(|initial| size.is_none() && initial.value.is_err()));
+    unless_overridden(Runtime::Jvm, size.map(|size| size.heap(Runtime::Jvm, Most::Bytes)).or(computed), unresolved)
+}
+
+/// The smallest maximum heap that a 64-bit `HotSpot` chooses, given enough memory.
+const MIN_HEAP: u64 = 130_862_280;
+
+/// `set_heap_size` of `HotSpot`: with little memory, `-XX:MinRAMPercentage` applies instead.
+fn jvm_share(memory: u64, percentage: u64, min_percentage: u64) -> u64 {
+    let small = part(memory, min_percentage);
+    if small < MIN_HEAP { small } else { part(memory, percentage).max(MIN_HEAP) }
+}
+
+/// `percentage` is in thousandths of a percent.
+fn part(memory: u64, percentage: u64) -> u64 {
+    u64::try_from(u128::from(memory) * u128::from(percentage) / 100_000).unwrap_or(u64::MAX)
+}
+
+fn node(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
+    const SIZE: &str = "--max-old-space-size";
+    const PERCENTAGE: &str = "--max-old-space-size-percentage";
+    let mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20).filter(|size| *size > 0);
+    let (mut size, mut percentage, mut unresolved) = (None, None, None);
+    for option in options_in(values, NODE).into_iter().chain(NODE_JS.options(command)) {
+        let (name, text) = option.0.split_once('=').unwrap_or((&option.0, ""));
+        match &*name.replace('_', "-") {
+            SIZE => (size, unresolved) = (Some(Setting::parse(SIZE, option.1, text, mebibytes)), None),
+            PERCENTAGE => percentage = Some(Setting::parse(PERCENTAGE, option.1, text, thousandths)),
+            _ => unresolved = Setting::unresolved(&option).or(unresolved),
+        }
+    }
+    let of_limit = percentage.map(|setting| {
+        let value = setting.value.and_then(|percentage| Ok(part(limit.ok_or(Hidden::Start)?, percentage)));
+        Setting { value, ..setting }.heap(Runtime::Node, Most::OfLimit)
+    });
+    unless_overridden(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, Most::Bytes))), unresolved)
 }
 
 fn go(values: &Values) -> Option<Heap> {
-    let value = read(values.get(GO)?, go_size)?;
-    Some(heap(Runtime::Go, Setting { name: GO, variable: None, value }, Most::Bytes))
+    let text = values.get(GO).filter(|text| !["", "off"].contains(&text.as_str()))?;
+    Some(Setting::parse(GO, None, text, go_size).heap(Runtime::Go, Most::Bytes))
 }
 
 /// `512m`, `1G`, `1073741824`.
@@ -182,7 +241,7 @@ fn jvm_size(text: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(1 << unit.map_or(0, |(_, bits)| *bits)).filter(|size| *size > 0)
 }
 
-/// `1GiB`, `512MiB`, `1073741824`; `off` is no limit.
+/// `1GiB`, `512MiB`, `1073741824`.
 fn go_size(text: &str) -> Option<u64> {
     const UNITS: [(&str, u32); 5] = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("TiB", 40), ("B", 0)];
     let unit = UNITS.iter().find_map(|(unit, bits)| Some((text.strip_suffix(unit)?, *bits)));

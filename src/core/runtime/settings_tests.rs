@@ -17,15 +17,17 @@ fn found(container: &Value) -> String {
         ("jvm".to_owned(), Some([text("JAVA_TOOL_OPTIONS", "-Xmx256m"), text("heap", "300m")].into())),
         ("barred".to_owned(), None),
     ]);
-    let mut environment = Environment::of(container, &maps, Some(GIB));
-    let commands = commands(container, &mut environment.values);
-    let told = heaps(&commands, &environment.values, Some(GIB)).into_iter().map(|heap| {
+    let environment = Environment::of(container, &maps, Some(GIB));
+    let commands = commands(container, &environment.values);
+    let told = heaps(&commands, Some(GIB)).into_iter().map(|heap| {
         let most = match heap.most {
             Most::Bytes(most) => Bytes::new(most).to_string(),
             Most::OfLimit(most) => format!("{} of the limit", Bytes::new(most)),
             Most::Unknown(hidden) => format!("{hidden:?}"),
         };
-        format!("{}{}: {most}", heap.setting, heap.variable.map(|name| format!(" in {name}")).unwrap_or_default())
+        let doubt = if heap.may_be_larger && heap.most.bytes().is_some() { " or more" } else { "" };
+        let setting = if heap.is_default() { "default" } else { heap.setting };
+        format!("{setting}{}: {most}{doubt}", heap.variable.map(|name| format!(" in {name}")).unwrap_or_default())
     });
     told.collect::<Vec<_>>().join(", ")
 }
@@ -50,14 +52,24 @@ fn sizes_of_the_jvm(#[case] options: &str, #[case] want: &str) {
 #[case::share("-XX:MaxRAMPercentage=75.0", "-XX:MaxRAMPercentage: 768Mi of the limit")]
 #[case::half_percents("-XX:MaxRAMPercentage=12.5", "-XX:MaxRAMPercentage: 128Mi of the limit")]
 #[case::a_size_wins_over_a_share("-Xmx512m -XX:MaxRAMPercentage=75", "-Xmx: 512Mi")]
-#[case::less_memory_is_told("-XX:MaxRAM=512m -XX:MaxRAMPercentage=50", "-XX:MaxRAMPercentage: 256Mi of the limit")]
+#[case::less_memory_is_told("-XX:MaxRAM=512m -XX:MaxRAMPercentage=50", "-XX:MaxRAMPercentage: 256Mi")]
 #[case::with_little_memory_another_share_counts(
     "-XX:MaxRAM=128m -XX:MaxRAMPercentage=90",
-    "-XX:MaxRAMPercentage: 64Mi of the limit"
+    "-XX:MaxRAMPercentage: 64Mi"
 )]
 #[case::by_its_long_name("-XX:MaxHeapSize=1g", "-XX:MaxHeapSize: 1Gi")]
-#[case::no_setting("-Xms512m", "")]
-#[case::not_a_size("-Xmxlots", "")]
+#[case::default_heap("-server", "default: 256Mi of the limit")]
+#[case::initial_heap_below_the_default("-Xms64m", "default: 256Mi of the limit")]
+#[case::initial_heap_above_the_default("-Xms2g", "-Xms: 2Gi")]
+#[case::max_ram_above_the_limit("-XX:MaxRAM=8g -XX:MaxRAMPercentage=25", "-XX:MaxRAMPercentage: 2Gi")]
+#[case::max_ram_alone("-XX:MaxRAM=8g", "-XX:MaxRAM: 2Gi")]
+#[case::fraction("-XX:MaxRAMFraction=2", "-XX:MaxRAMFraction: 512Mi of the limit")]
+#[case::sized_from_the_node("-XX:-UseContainerSupport", "default: Start")]
+#[case::after_jar("-jar -Xmx2g", "-Xmx: 2Gi")]
+#[case::after_an_argfile("@options -Xmx2g", "-Xmx: 2Gi")]
+#[case::before_an_argfile("-Xmx2g @options", "-Xmx: 2Gi or more")]
+#[case::only_an_argfile("@options", "an option: Unparsed")]
+#[case::not_a_size("-Xmxlots", "-Xmx: Unparsed")]
 fn shares_of_the_jvm(#[case] options: &str, #[case] want: &str) {
     let command = [&["java"], &*options.split(' ').collect::<Vec<_>>(), &["-jar", "app.jar"]].concat();
     assert_eq!(with(&[], &command), want);
@@ -88,7 +100,7 @@ fn the_command_of_node_wins(#[case] command: &[&str], #[case] want: &str) {
 #[case("1073741824", "GOMEMLIMIT: 1Gi")]
 #[case("1024B", "GOMEMLIMIT: 1Ki")]
 #[case("off", "")]
-#[case("1Gi", "")]
+#[case("1Gi", "GOMEMLIMIT: Unparsed")]
 fn limits_of_go(#[case] value: &str, #[case] want: &str) {
     assert_eq!(with(&[("GOMEMLIMIT", value)], &["/app"]), want);
     assert_eq!(with(&[], &["env", &format!("GOMEMLIMIT={value}"), "/app"]), want);
@@ -103,9 +115,35 @@ fn limits_of_go(#[case] value: &str, #[case] want: &str) {
     "--max-old-space-size in NODE_OPTIONS: 64Mi"
 )]
 #[case::of_the_image("java $NOBODY_KNOWS -Xmx64m -jar app.jar", "-Xmx: 64Mi")]
-#[case::a_broken_quote("java \"-Xmx64m", "-Xmx: 64Mi")]
+#[case::unclosed_quote("java \"-Xmx64m", "an option: Unparsed")]
+#[case::unparsable_without_a_runtime("echo 'hello", "")]
+#[case::line_continuation("exec java \\\n  -Xmx2g \\\n  -jar app.jar\n", "-Xmx: 2Gi")]
+#[case::apostrophe_in_a_comment("# don't fork\nexec java -Xmx2g -jar app.jar", "-Xmx: 2Gi")]
+#[case::commented_out("java -Xmx256m -jar app.jar # old; java -Xmx2g\n# java -Xmx2g", "-Xmx: 256Mi")]
+#[case::quoted_separator("java -Dpath='a;b' -Xmx2g -jar app.jar", "-Xmx: 2Gi")]
+#[case::unset_size("java -Xmx${HEAP}m -jar app.jar", "-Xmx: Unparsed")]
+#[case::unset_options("java -Xmx64m $EXTRA -jar app.jar", "-Xmx: 64Mi or more")]
+#[case::unset_jar("java -Xmx64m -jar $JAR", "-Xmx: 64Mi")]
+#[case::substitution("java -Xmx$(cat /heap | tr -d x) -jar app.jar", "-Xmx: Unparsed")]
+#[case::arithmetic("java -Xmx$((1 + 2))g -jar app.jar", "-Xmx: Unparsed")]
+#[case::backticks("java `cat opts` -jar app.jar", "an option: Unparsed")]
+#[case::largest_branch("if [ -e big ]; then java -Xmx2g A; else java -Xmx64m A; fi", "-Xmx: 2Gi")]
+#[case::conditional_assignment("H=2g; if [ -e small ]; then H=64m; fi; java -Xmx$H A", "-Xmx: Unparsed")]
+#[case::version_and_echo("java -version; echo java -Xmx4g; java -Xmx64m A", "-Xmx: 64Mi")]
+#[case::nested_shell("su app -c 'java -Xmx2g A'", "-Xmx: 2Gi")]
+#[case::eval("eval \"java $JAVA_OPTS A\"", "-Xmx: 512Mi")]
 fn scripts_of_a_shell(#[case] script: &str, #[case] want: &str) {
-    assert_eq!(with(&[("JAVA_OPTS", "-Xss1m -Xmx512m")], &["/bin/sh", "-ec", script]), want);
+    for flags in ["-ec", "-ce"] {
+        assert_eq!(with(&[("JAVA_OPTS", "-Xss1m -Xmx512m")], &["/bin/sh", flags, script]), want);
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_script_panics(script in "(java|eval|sh -c|-Xmx|X=|\\$X|[ é1$(){}`'\"#;|\n\\\\:-]){0,24}") {
+        let found = with(&[("X", "sh -c $X$X")], &["sh", "-c", &script]);
+        proptest::prop_assert!(found.len() < 200, "{found}");
+    }
 }
 
 #[rstest]
@@ -125,9 +163,10 @@ fn an_environment_that_all_share(#[case] program: &str, #[case] want: &str) {
 #[rstest]
 #[case::a_reference(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$(MB)m"]}), "-Xmx: 512Mi")]
 #[case::one_that_comes_later(
-    json!({"env": [{"name": "_JAVA_OPTIONS", "value": "-Xmx$(MB)m"}, {"name": "MB", "value": "512"}]}), ""
+    json!({"env": [{"name": "_JAVA_OPTIONS", "value": "-Xmx$(MB)m"}, {"name": "MB", "value": "512"}]}),
+    "-Xmx in _JAVA_OPTIONS: Unparsed"
 )]
-#[case::escaped(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$$(MB)m"]}), "")]
+#[case::escaped(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$$(MB)m"]}), "-Xmx: Unparsed")]
 #[case::a_map(json!({"envFrom": [{"configMapRef": {"name": "jvm"}}]}), "-Xmx in JAVA_TOOL_OPTIONS: 256Mi")]
 #[case::a_variable_over_a_map(
     json!({"envFrom": [{"configMapRef": {"name": "jvm"}}], "env": [{"name": "JAVA_TOOL_OPTIONS", "value": "-Xmx1g"}]}),

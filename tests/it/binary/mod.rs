@@ -11,6 +11,7 @@ mod habits;
 mod hostile;
 #[cfg(unix)]
 mod login;
+mod memory;
 mod metrics;
 mod neighbours;
 mod persistence;

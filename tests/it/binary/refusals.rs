@@ -76,7 +76,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
     let want = "container app: _JAVA_OPTIONS comes from a Secret, which is never read: it is unknown whether the heap of the JVM \
                 fits limits.memory 126Mi";
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
-    assert_eq!(plan["notes"], json!([want]));
+    assert_eq!(plan["notes"], json!([want, kapr::core::startup::preflight::NOT_TESTED]));
     // Who may not read them still gets a plan.
     cluster.sandbox.deny(vec![Denied::new("get", "", "configmaps", "")]);
     let planned = run(&desk, "plan", "126Mi", &[]);

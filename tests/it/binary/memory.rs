@@ -1,0 +1,85 @@
+//! Preflight checks that need the record, the pod manifest or other nodes: heaps, volumes and capacity for a surge pod.
+
+use kapr::sandbox::{NodeConfig, SandboxConfig};
+use rstest::rstest;
+use serde_json::Value;
+
+use super::process::{Cluster, Desk};
+
+fn run(desk: &Desk, line: &str) -> String {
+    let ended = desk.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    ended.stdout
+}
+
+fn plan(desk: &Desk, values: &str) -> Value {
+    serde_json::from_str(&run(desk, &format!("plan -o json --set {values}"))).unwrap()
+}
+
+/// Adds a line to the container.
+fn with_field(manifest: &str, field: &str) -> String {
+    manifest.replace("        resources:", &format!("        {field}\n        resources:"))
+}
+
+#[rstest]
+#[case::plain("command: [java, -jar, app.jar]", "tooSmall", 0)]
+#[case::secret("command: [java, App]\n        envFrom: [{secretRef: {name: s}}]", "unknown", 0)]
+#[case::explicit("command: [java, -Xmx64m, App]", "tooSmall", 1)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_default_heap_is_a_warning(#[case] field: &str, #[case] verdict: &str, #[case] errors: usize) {
+    let desk = Desk::new();
+    let _cluster = Cluster::with(&desk, |web| with_field(web, field)).await;
+    let plan = plan(&desk, "requests.memory=32Mi,limits.memory=48Mi");
+    assert_eq!(plan["runtimes"][0]["verdict"], verdict);
+    assert_eq!(plan["objections"].as_array().unwrap().len(), errors);
+    assert_eq!(plan["notes"].to_string().contains("JVM"), errors == 0, "{plan}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_heap_follows_the_limit_at_startup_after_adopt() {
+    let desk = Desk::new();
+    let command = "command: [java, '-XX:MaxRAMPercentage=50', App]";
+    let _cluster = Cluster::with(&desk, |web| with_field(web, command).replace("128Mi", "4Gi")).await;
+    for values in ["requests.cpu=150m", "limits.memory=3Gi", "limits.memory=2800Mi"] {
+        run(&desk, &format!("rollout --set {values} --persist=adopt --steps=100% --pause=0s --min-ready=0s -y"));
+        let heap = plan(&desk, "limits.memory=1950Mi")["runtimes"][0].clone();
+        assert_eq!((&heap["most"]["ofLimit"], &heap["verdict"]), (&(2_u64 << 30).into(), &"tooSmall".into()), "{heap}");
+    }
+}
+
+#[rstest]
+#[case::above("{medium: Memory, sizeLimit: 100Mi}", "96Mi", true)]
+#[case::below("{medium: Memory, sizeLimit: 16Mi}", "96Mi", false)]
+#[case::unbounded("{medium: Memory}", "96Mi", true)]
+#[case::raised_limit("{medium: Memory}", "256Mi", false)]
+#[case::on_disk("{sizeLimit: 1Gi}", "96Mi", false)]
+#[tokio::test(flavor = "multi_thread")]
+async fn memory_backed_volumes(#[case] volume: &str, #[case] limit: &str, #[case] warns: bool) {
+    let desk = Desk::new();
+    let volumes = format!("      volumes: [{{name: spool, emptyDir: {volume}}}]\n      containers:");
+    let mount = "volumeMounts: [{name: spool, mountPath: /spool}]";
+    let _cluster = Cluster::with(&desk, |web| with_field(web, mount).replace("      containers:", &volumes)).await;
+    let notes = plan(&desk, &format!("limits.memory={limit}"))["notes"].to_string();
+    assert_eq!(notes.contains("emptyDir spool"), warns, "{notes}");
+}
+
+/// One pod grows to 60% of its node.
+#[rstest]
+#[case::only_node(&["2"], true)]
+#[case::second_node_is_too_small(&["2", "50m"], true)]
+#[case::second_node_fits(&["2", "2"], false)]
+#[tokio::test(flavor = "multi_thread")]
+async fn capacity_for_a_surge_pod(#[case] cpus: &[&str], #[case] warns: bool) {
+    let desk = Desk::new();
+    let nodes = cpus.iter().enumerate().map(|(at, cpu)| NodeConfig::new(&format!("n{at}"), cpu, "64Gi")).collect();
+    let config = SandboxConfig { nodes, ..SandboxConfig::default() };
+    let cluster = Cluster::like(&desk, config, str::to_owned).await;
+    let scale = r#"{"spec": {"replicas": 1}}"#.into();
+    let path = "/apis/apps/v1/namespaces/shop/deployments/web";
+    cluster.sandbox.request("PATCH", path, "application/merge-patch+json", scale).await.unwrap();
+    let one_pod =
+        cluster.sandbox.wait_until(std::time::Duration::from_mins(1), |view| view.list("pods", "shop").len() == 1);
+    one_pod.await.unwrap();
+    assert_eq!(plan(&desk, "requests.cpu=1200m")["notes"].to_string().contains("surge pod"), warns);
+    assert!(!plan(&desk, "requests.cpu=900m")["notes"].to_string().contains("surge pod"));
+}
