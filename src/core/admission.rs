@@ -1,23 +1,21 @@
-//! May a run of this revision begin, and on what does it build? Decided from the record alone.
+//! The decision to start, resume or supersede a run, made from the record alone.
 
 use super::journal::{Denial, Record, Run, Stage};
 use super::revision::Revision;
 
-/// What the record says to a recommendation.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Admission<'a> {
-    /// Nothing is in flight.
+    /// No run is active.
     Fresh,
-    /// The same revision is in flight: go on where it stands.
+    /// The same revision is active: resume it.
     Continue(&'a Run),
-    /// Another revision is in flight: it is superseded.
+    /// Another revision is active: supersede it.
     Supersede(&'a Run),
     /// The revision failed on this workload.
     Denied(&'a Denial),
 }
 
-/// The same revision goes on also while it rolls back; a denied one is refused unless it is in flight (its denial is
-/// written with its end).
+/// The active revision is resumed even while it rolls back, because its denial is only written when the run ends.
 pub fn admit<'a>(record: &'a Record, revision: &Revision) -> Admission<'a> {
     match record.active() {
         Some(run) if run.started.revision == *revision => Admission::Continue(run),
@@ -29,7 +27,7 @@ pub fn admit<'a>(record: &'a Record, revision: &Revision) -> Admission<'a> {
     }
 }
 
-/// Whether a run can still be undone: it is in flight, or it ended with pods at its values.
+/// Whether the run is active, or ended with pods still at its values.
 pub fn can_roll_back(run: &Run) -> bool {
     use super::rollout::outcome::Ending;
     match &run.stage {
@@ -43,7 +41,7 @@ pub fn can_roll_back(run: &Run) -> bool {
             | Ending::ValidatedAwaitingPersistence
             | Ending::RollbackIncomplete { .. }
             | Ending::Aborted { .. } => true,
-            // Where somebody else has brought the values into the template, new pods would have them again.
+            // If something other than `adopt` changed the template, new pods would get the values again.
             Ending::Persisted => run.adoption.is_some(),
             Ending::RolledBack { .. } | Ending::Superseded { .. } => false,
         },

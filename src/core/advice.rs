@@ -1,18 +1,18 @@
-//! What a tool recommended, fitted to the template of the workload: tools speak of containers that they saw, not of those
-//! that are there now, and often of requests only.
+//! Adaptation of a recommender's output to the pod template. Recommenders may name containers that no longer exist, and
+//! often give only requests.
 
 use std::collections::BTreeSet;
 
 use super::pod::{ContainerRole, PodView};
 use super::resources::{ContainerResources, Key, Resources};
 
-/// How far a recommendation is a tool's advice.
+/// How to adapt a recommender's output.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Advice {
-    /// Containers whose limits keep their proportion to the requests, as with `controlledValues: RequestsAndLimits` of a
+    /// Containers that keep their limit-to-request ratio, like `controlledValues: RequestsAndLimits` of a
     /// `VerticalPodAutoscaler`.
     pub limits_follow: BTreeSet<String>,
-    /// The tool means its requests to be fitted into the namespace's `LimitRange`.
+    /// The recommender expects its requests to be capped to the namespace's `LimitRange`.
     pub fits_range: bool,
 }
 
@@ -28,7 +28,7 @@ impl Advice {
     }
 }
 
-/// What the containers have that only the pods have, such as a sidecar that a mesh puts into each new pod.
+/// The resources of containers that are in the pods but not in the template, such as an injected mesh sidecar.
 pub fn injected<'a>(template: &ContainerResources, pods: impl Iterator<Item = &'a PodView>) -> ContainerResources {
     let mut found = ContainerResources::new();
     for (name, container) in pods.flat_map(|pod| pod.containers.iter()) {
@@ -39,12 +39,11 @@ pub fn injected<'a>(template: &ContainerResources, pods: impl Iterator<Item = &'
     found
 }
 
-/// The limits of the template, scaled as the requests are. Where there is no limit, there will be none; a limit without a
-/// request counts as both, as it does for Kubernetes.
+/// The template's limits, scaled with the requests. No limit is added, and a missing request defaults to the limit.
 fn limits(values: &Resources, have: &Resources) -> Resources {
     let mut out = Resources::default();
     for (request, limit) in Key::PAIRS {
-        // A limit of 0 is none.
+        // A limit of 0 means no limit.
         let old_limit = have.get(limit).filter(|limit| *limit > 0);
         let (Some(new), Some(old_limit)) = (values.get(request), old_limit) else { continue };
         let old = have.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);

@@ -1,5 +1,5 @@
-//! What is known before a run, and what follows from it: why it may not begin, and what is written first. `engine/before.rs`
-//! asks; nothing here does.
+//! Preflight rules: whether a run may start, its warnings, and its first journal entries. The engine gathers the
+//! inputs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,16 +29,16 @@ use super::runtime;
 use super::status::command;
 use super::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
-/// A recommendation with its settings decided: flags win over the file, the file over the defaults.
+/// A recommendation with resolved settings: flags override the file, and the file overrides the defaults.
 #[derive(Clone, Debug)]
 pub struct Decided {
     pub recommendation: Recommendation,
     pub policy: Policy,
-    /// The file, the address or the object it comes from.
+    /// The file, URL or object that it came from.
     pub origin: String,
 }
 
-/// Everything that was found out. What was not asked, because it does not matter for this run, is empty.
+/// The preflight's findings. Fields that this run does not need are empty.
 #[derive(Debug)]
 pub struct Facts {
     pub workload: WorkloadView,
@@ -47,42 +47,42 @@ pub struct Facts {
     pub answers: Vec<DryRun>,
     pub nodes: Vec<NodeRoom>,
     pub quotas: Vec<QuotaRoom>,
-    /// Those that have a memory limit of their own, where that of their container changes.
+    /// Heap settings of the containers whose memory limit changes.
     pub runtimes: Vec<runtime::Found>,
     pub oversized_volumes: BTreeSet<runtime::OversizedVolumes>,
     /// Set if no node can hold one more pod after the run.
     pub surge_warning: Option<String>,
-    /// Who adds and removes nodes, where the nodes themselves do not say it.
+    /// A node autoscaler that was detected from the cluster rather than from a node.
     pub node_scaler: Option<NodeScaler>,
     /// The API server's minor version.
     pub server_minor: u32,
     pub lacks: Vec<Lack>,
-    /// What the containers used in the past, where that was asked for.
+    /// Usage history, if requested.
     pub past: Vec<Found>,
-    /// Asked for `--persist`.
+    /// Only with `--persist`.
     pub next_pods: Option<NextPods>,
     pub safety: Safety,
-    /// What the analysis has to know of its server.
+    /// Prometheus's scrape interval and clock skew, for the analysis.
     pub metrics: Result<Option<Server>, Objection>,
-    /// What a person should know and what stops nothing.
+    /// Warnings from gathering the inputs.
     pub warnings: Vec<String>,
 }
 
-/// What the API server's admission says to the resize of one pod, for all that it would answer alike.
+/// The server-side dry run of one pod's resize, which stands for all pods of the same shape.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DryRun {
     pub pod: Box<str>,
-    /// Their places in the plan, that of the pod first.
+    /// Indices into the plan, starting with that of `pod`.
     pub pods: Vec<usize>,
     pub answer: ResizeAnswer,
 }
 
-/// Rights that are missing.
+/// Missing RBAC permissions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lack {
     pub of: LackOf,
     pub namespace: String,
-    /// `patch pods/resize`.
+    /// For example `patch pods/resize`.
     pub rights: Vec<String>,
     /// The YAML that grants them.
     pub grant: String,
@@ -90,28 +90,28 @@ pub struct Lack {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LackOf {
-    /// What every run needs, or the evictions that were asked for.
+    /// Running a rollout, including any requested evictions.
     Work,
     Persist {
         mode: Persist,
         workload: WorkloadRef,
     },
-    /// To change the template without a pod being replaced.
+    /// Changing the template without replacing pods.
     Adopt,
-    /// This pod would restart, and nobody knows whether it may be away; in the server's words.
+    /// Reading the PodDisruptionBudgets of a pod that would restart. `message` is the API server's.
     Budgets {
         pod: Box<str>,
         message: String,
     },
 }
 
-/// What becomes of pods that are born after the run.
+/// Whether pods that are created after the run can get the values.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NextPods {
     pub template: Template,
-    /// The API server would refuse them with the values, and only with these; in its words.
+    /// The API server's message, if it rejects a new pod with the values but accepts one without them.
     pub refused: Option<String>,
-    /// Why the template cannot get the values without pods being replaced.
+    /// Why the template cannot be changed without replacing pods.
     pub unfit: Option<Objection>,
 }
 
@@ -126,7 +126,7 @@ impl Facts {
         admit(&self.record, &decided.revision())
     }
 
-    /// Whether a run would begin, and not go on with one that was judged then.
+    /// Whether a new run would start, as opposed to resuming one.
     pub fn begins(&self, decided: &Decided) -> bool {
         self.has_work(decided) && !matches!(self.admission(decided), Admission::Continue(_))
     }
@@ -151,12 +151,12 @@ impl Facts {
         }
     }
 
-    /// Why a run may not begin, the most telling first.
+    /// Why the run may not start, most relevant first.
     pub fn objections(&self, decided: &Decided) -> Vec<Objection> {
         let reference = &self.workload.reference;
         let mut all = self.of_neighbours(decided);
         match self.admission(decided) {
-            // It was judged when it began.
+            // A resumed run passed preflight when it started.
             Admission::Continue(_) => {}
             Admission::Denied(denial) => {
                 all.push(denied(denial, reference, &decided.revision(), decided.recommendation.containers()));
@@ -183,7 +183,7 @@ impl Facts {
         all
     }
 
-    /// What the past says against a run that is to ask it.
+    /// The errors of `--require-history`.
     fn of_past(&self, decided: &Decided) -> impl Iterator<Item = Objection> {
         let found = self.past.iter().filter(|_| decided.policy.require_history.is_some());
         found.filter(|found| found.risk() >= Risk::Unknown).filter_map(|found| {
@@ -198,7 +198,7 @@ impl Facts {
         })
     }
 
-    /// The template is for every pod: none may be left without the values.
+    /// `adopt` changes the template of all pods, so the last step must include them all.
     fn of_last_step(&self, decided: &Decided) -> Option<Objection> {
         let all = self.plan.eligible().count();
         let taken = decided.policy.steps.shares().last().map_or(all, |share| share.of(all));
@@ -209,7 +209,7 @@ impl Facts {
         })
     }
 
-    /// Others who have a say in what the pods have. A run that goes on was judged when it began.
+    /// Conflicts with operators, Argo Rollouts, runtimes and usage history. A resumed run is not checked again.
     pub fn of_neighbours(&self, decided: &Decided) -> Vec<Objection> {
         let begins = !matches!(self.admission(decided), Admission::Continue(_));
         let has_work = self.has_work(decided) || self.plan.pods.is_empty();
@@ -221,7 +221,7 @@ impl Facts {
         all.chain(self.of_past(decided)).filter(|_| begins && has_work).collect()
     }
 
-    /// What the change would meet in the cluster beyond the pods that were asked about.
+    /// Quota, preemption and eviction errors, which a dry run of single pods does not reveal.
     pub fn of_cluster(&self, decided: &Decided) -> Vec<Objection> {
         let reference = &self.workload.reference;
         let quota = over_quota(&self.plan.changes(), &self.quotas).into_iter().next().map(|shortage| {
@@ -236,18 +236,18 @@ impl Facts {
         [quota, preemption, self.of_evictions(decided)].into_iter().flatten().collect()
     }
 
-    /// Whom the scheduler would send away, in a sentence.
+    /// The pods that the scheduler would preempt, as a message.
     fn preemption(&self) -> Option<String> {
         let judged = self.ends_others().then(|| preemption::judge(&self.plan.changes(), &self.nodes));
         judged?.told(&self.workload.reference)
     }
 
-    /// Whether the scheduler makes room for pods that grow.
+    /// Whether the scheduler preempts pods for a resize.
     const fn ends_others(&self) -> bool {
         self.server_minor >= preemption::SINCE
     }
 
-    /// What a person should know of the time after the run.
+    /// Warnings about the run's consequences.
     pub fn notes(&self, decided: &Decided) -> Vec<String> {
         let preemption = self.preemption().filter(|_| decided.policy.allow_preemption);
         let full = full_after(&self.plan.changes(), &self.quotas, &self.workload.template);
@@ -271,13 +271,13 @@ impl Facts {
             .collect()
     }
 
-    /// Where a rollback may find its room taken.
+    /// A warning that other pods may take the capacity that a rollback needs.
     pub fn way_back(&self) -> Option<String> {
         way_back(&self.plan.changes(), self.ends_others())
     }
 
-    /// What the API server's dry run refused for good. A node that is too small is no refusal here: the run finds it out on
-    /// a few pods, rolls back, and remembers it.
+    /// The dry run's permanent rejections. A node that is too small is not one: the canary finds that, and the revision
+    /// is denied.
     pub fn refused(&self) -> impl Iterator<Item = (&DryRun, Refusal)> {
         self.answers.iter().filter_map(|asked| match &asked.answer {
             ResizeAnswer::NamespaceLimit { message } | ResizeAnswer::Refused { message } => {
@@ -294,19 +294,18 @@ impl Facts {
         })
     }
 
-    /// Nodes that are too full for all of their pods, as far as can be seen.
+    /// Nodes that lack the capacity to resize all their pods.
     pub fn shortages(&self) -> Vec<Shortage> {
         lasting_shortages(&self.plan.changes(), &self.nodes, self.ends_others())
     }
 
-    /// The settings of a run that begins now. One that goes on has its own in the record.
+    /// The settings of a new run. A resumed run uses those in the record.
     pub fn policy(&self, decided: &Decided) -> Policy {
         let steps = decided.policy.steps.careful(self.plan.eligible().count());
         Policy { steps, ..decided.policy.clone() }
     }
 
-    /// What a person should know before the pods are touched: steps that may be meant otherwise, what the change does beside
-    /// itself, and more than the nodes have left.
+    /// All warnings for the confirmation prompt: suspicious steps, side effects and capacity.
     pub fn doubts(&self, decided: &Decided) -> Vec<String> {
         let steps = decided.policy.steps.doubts(self.plan.eligible().count());
         let shortages = self.shortages().into_iter().map(|shortage| shortage.to_string());
@@ -318,7 +317,7 @@ impl Facts {
         steps.into_iter().chain(self.of_pods()).chain(of_cluster).chain(past).collect()
     }
 
-    /// What the resize does to the pods beside resizing them: each sentence once, with the pods that it is about.
+    /// The side effects on pods, grouped by message.
     fn of_pods(&self) -> Vec<String> {
         let mut alike = BTreeMap::<String, Vec<&str>>::new();
         for (pod, eligible) in self.plan.eligible().filter(|(pod, to)| pod.step.is_some() && !to.at_target) {
@@ -335,7 +334,7 @@ impl Facts {
         told.collect()
     }
 
-    /// A pod that is evicted comes back as the template says: without the values there it would come back as it was.
+    /// An evicted pod is recreated from the template, so eviction only helps if the template has the values.
     fn of_evictions(&self, decided: &Decided) -> Option<Objection> {
         let reference = &self.workload.reference;
         if decided.policy.evicts() && reference.kind == WorkloadKind::DaemonSet {
@@ -360,7 +359,7 @@ impl Facts {
         }))
     }
 
-    /// The settings of the analysis: a run that goes on keeps its own. The way to Prometheus is this machine's.
+    /// The analysis settings. A resumed run keeps its own, but reaches Prometheus as this invocation specifies.
     pub fn analysis(&self, decided: &Decided) -> AnalysisPolicy {
         let wanted = &decided.policy.analysis;
         let Admission::Continue(run) = self.admission(decided) else { return wanted.clone() };
@@ -369,7 +368,7 @@ impl Facts {
         analysis
     }
 
-    /// The beginning of the run, but for what only the record under the lock can tell.
+    /// The run's first entry, without the fields that are only known under the lease.
     pub fn start(&self, decided: &Decided, reason: Option<String>, program: &str) -> RunStarted {
         RunStarted {
             run: 0,
@@ -389,7 +388,7 @@ impl Facts {
     }
 }
 
-/// What to write first, decided under the lock: the record may have changed since it was looked at.
+/// The first entries to write. Decided under the lease, because the record may have changed since preflight.
 pub fn first_entries(record: &Record, workload: &WorkloadRef, start: &RunStarted) -> Result<Vec<Entry>, Objection> {
     let supersedes = match admit(record, &start.revision) {
         Admission::Continue(_) => return Ok(Vec::new()),
@@ -418,7 +417,7 @@ fn denied(denial: &Denial, workload: &WorkloadRef, revision: &Revision, target: 
     objection.hint(format!("to try it again: kubectl kapr allow {workload} {revision} -n {}", workload.namespace))
 }
 
-/// A plan that cannot be carried out, or not undone.
+/// A plan that has no eligible pod or cannot be rolled back.
 fn of_plan(plan: &Plan, decided: &Decided) -> Option<Objection> {
     let workload = &decided.recommendation.workload;
     if plan.eligible().next().is_none() {
@@ -450,7 +449,7 @@ fn of_plan(plan: &Plan, decided: &Decided) -> Option<Objection> {
     )
 }
 
-/// Whether the workload can be persisted, and whether its next pods could be born with the values.
+/// Whether the workload supports persistence, and whether new pods would be admitted with the values.
 fn of_next_pods(workload: &WorkloadRef, next: &NextPods) -> Option<Objection> {
     if let Some(reason) = persist::refusal(workload.kind, &next.template) {
         return Some(Objection::new(format!("{workload} cannot be persisted: {reason}")));
@@ -465,7 +464,7 @@ fn of_next_pods(workload: &WorkloadRef, next: &NextPods) -> Option<Objection> {
     Some(Objection::new(sentence).hint("without --persist only the running pods get the values"))
 }
 
-/// Why an evicted pod of this workload may come back from a template before the present one, and what ends that.
+/// The error if an evicted pod could be recreated from an older template.
 pub fn old_template(workload: &WorkloadView) -> Option<Objection> {
     let reference = &workload.reference;
     let namespace = &reference.namespace;

@@ -1,4 +1,4 @@
-//! Why a run may not begin, and what is told instead.
+//! Preflight errors and warnings.
 
 use rstest::rstest;
 
@@ -23,7 +23,7 @@ fn first(facts: &Facts, decided: &Decided) -> String {
 }
 
 #[test]
-fn a_daemonset_is_not_evicted_to_make_room() {
+fn daemonset_eviction_is_refused() {
     let evicts = |decided: &mut Decided| decided.policy.on_infeasible = OnInfeasible::Evict;
     let (facts, decided) = known(WorkloadKind::DaemonSet, "requests.cpu=50m", "requests.cpu=3", evicts);
     let want = "an evicted pod of daemonset/api would come back to the same node, which has no more room then";
@@ -31,7 +31,7 @@ fn a_daemonset_is_not_evicted_to_make_room() {
 }
 
 #[test]
-fn what_admission_would_change_is_refused() {
+fn a_resize_that_admission_mutates_is_refused() {
     let (mut facts, decided) = known(WorkloadKind::Deployment, "requests.cpu=70m", "requests.cpu=30m", |_| {});
     let message = "container app requests.cpu would become 50m, not 30m: the cluster's admission changes it".to_owned();
     facts.answers = vec![DryRun { pod: "web-0".into(), pods: vec![0, 1], answer: ResizeAnswer::Altered { message } }];
@@ -40,7 +40,7 @@ fn what_admission_would_change_is_refused() {
 }
 
 #[test]
-fn a_quota_is_asked_about_all_pods() {
+fn a_quota_must_fit_all_pods() {
     let (mut facts, decided) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     let (hard, used) = (block("requests.cpu=60m"), block("requests.cpu=40m"));
     facts.quotas = vec![QuotaRoom { name: "team".into(), hard, used }];
@@ -50,7 +50,7 @@ fn a_quota_is_asked_about_all_pods() {
 #[rstest]
 #[case::deferred(Some("Deferred"), true)]
 #[case::nothing_pending(None, false)]
-fn pods_that_ask_for_the_values_and_do_not_have_them_are_work(#[case] pending: Option<&str>, #[case] want: bool) {
+fn a_pending_resize_needs_a_run(#[case] pending: Option<&str>, #[case] want: bool) {
     let (_, decided) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=20m", |_| {});
     let mut pod = testing::pod(&[("app", "requests.cpu=20m")]);
     pod.resize_pending = pending.map(|reason| ResizeCondition {
@@ -68,7 +68,7 @@ fn pods_that_ask_for_the_values_and_do_not_have_them_are_work(#[case] pending: O
 #[case::adopted(Persist::Adopt, "requests.cpu=20m", false)]
 #[case::not_kept(Persist::AdmissionOnNextPodTemplateChange, "requests.cpu=20m", true)]
 #[case::nothing_asked(Persist::None, "requests.cpu=10m", false)]
-fn values_that_are_to_be_kept_are_work(#[case] persist: Persist, #[case] template: &str, #[case] want: bool) {
+fn unpersisted_values_need_a_run(#[case] persist: Persist, #[case] template: &str, #[case] want: bool) {
     let (_, mut decided) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=20m", |_| {});
     decided.policy.persist = persist;
     let pod = testing::pod(&[("app", "requests.cpu=20m")]);
@@ -76,12 +76,12 @@ fn values_that_are_to_be_kept_are_work(#[case] persist: Persist, #[case] templat
     assert_eq!(facts.has_work(&decided), want);
 }
 
-/// Pods with a raised priority, on nodes that may not be read.
+/// Pods with a raised priority, on nodes that cannot be read.
 #[rstest]
 #[case::before_1_38(37, false, 0)]
 #[case::on_1_38(38, false, 1)]
 #[case::allowed(38, true, 0)]
-fn others_are_not_ended_unasked(#[case] minor: u32, #[case] allowed: bool, #[case] objections: usize) {
+fn preemption_requires_the_flag(#[case] minor: u32, #[case] allowed: bool, #[case] objections: usize) {
     let (_, mut decided) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     decided.policy.allow_preemption = allowed;
     let pod = PodView { preempts_below: Some(10), ..testing::pod(&[("app", "requests.cpu=20m")]) };
@@ -90,14 +90,14 @@ fn others_are_not_ended_unasked(#[case] minor: u32, #[case] allowed: bool, #[cas
     assert_eq!(facts.notes(&decided).len(), usize::from(allowed));
 }
 
-/// The advice has to help: exclusive CPUs are given to new pods only.
+/// Only new pods get exclusive CPUs, so retrying cannot help there.
 #[rstest]
 #[case::the_node_is_too_small("Node didn't have enough capacity: cpu", "to try it again: kubectl kapr allow")]
 #[case::the_cpu_manager_is_static(
     "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"",
     "kubectl kapr export deployment/api -n shop --set app=requests.cpu=40m"
 )]
-fn what_helps_after_a_failure(#[case] message: &str, #[case] want: &str) {
+fn a_denial_suggests_the_next_step(#[case] message: &str, #[case] want: &str) {
     let (mut facts, decided) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     let target = decided.recommendation.containers().clone();
     let cause = Cause::Infeasible { pod: "web-0".into(), message: message.into() };
@@ -108,7 +108,7 @@ fn what_helps_after_a_failure(#[case] message: &str, #[case] want: &str) {
 }
 
 #[test]
-fn what_a_plan_warns_of_is_told_before_the_run() {
+fn the_prompt_has_the_plans_warnings() {
     let (_, mut decided) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     decided.policy.steps = "50".parse().unwrap();
     let pods = ["a", "b", "c"].map(|uid| {

@@ -1,32 +1,31 @@
-//! What somebody agreed to who wants to work on a workload that another operator may hold.
+//! Confirmation to work on a workload whose lease another process may hold.
 
-/// The flags that answer in advance.
+/// The flags that answer the prompt in advance.
 #[derive(Clone, Copy, Debug)]
 pub struct Consent {
     pub yes: bool,
     pub supersede: bool,
 }
 
-/// What was agreed to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Agreed {
     No,
     Yes,
-    /// Also that whoever is at work is asked to stop.
+    /// Also allows asking the lease holder to stop.
     TakeOver(Rival),
 }
 
-/// Who may be asked to stop.
+/// The lease holder that may be superseded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Rival {
     Anybody,
-    /// The holder that the question named.
+    /// The holder that the prompt named.
     Named(String),
 }
 
 impl Consent {
-    /// A person reads who holds the workload, so that a yes takes over from that one. `--yes` alone does not: a script must
-    /// not stop somebody whom it knows nothing of. `named`: the holder that the question named.
+    /// An interactive yes supersedes the holder that the prompt `named`. `--yes` alone does not: a script must not stop
+    /// a run that it knows nothing about.
     pub fn given(self, answer: bool, named: Option<&str>) -> Agreed {
         match (answer, self.supersede, named) {
             (false, _, _) => Agreed::No,
@@ -38,7 +37,7 @@ impl Consent {
 }
 
 impl Agreed {
-    /// Whether this holder may be asked to stop.
+    /// Whether this holder may be superseded.
     pub fn covers(&self, holder: &str) -> bool {
         match self {
             Self::No | Self::Yes => false,
@@ -55,14 +54,19 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case::nobody_there("", true, None, "")]
+    #[case::no_holder("", true, None, "")]
     #[case::ann_was_named("", true, Some("ann"), "ann")]
     #[case::a_no("", false, Some("ann"), "")]
     #[case::a_script("yes", true, Some("ann"), "")]
-    #[case::a_script_that_means_it("yes supersede", true, None, "ann bob")]
-    #[case::a_person_who_means_it("supersede", true, Some("ann"), "ann bob")]
-    #[case::a_no_to_that("supersede", false, Some("ann"), "")]
-    fn who_may_be_stopped(#[case] flags: &str, #[case] answer: bool, #[case] named: Option<&str>, #[case] want: &str) {
+    #[case::a_script_with_supersede("yes supersede", true, None, "ann bob")]
+    #[case::interactive_with_supersede("supersede", true, Some("ann"), "ann bob")]
+    #[case::declined_with_supersede("supersede", false, Some("ann"), "")]
+    fn which_holders_may_be_superseded(
+        #[case] flags: &str,
+        #[case] answer: bool,
+        #[case] named: Option<&str>,
+        #[case] want: &str,
+    ) {
         let consent = Consent { yes: flags.contains("yes"), supersede: flags.contains("supersede") };
         let agreed = consent.given(answer, named);
         let stopped = ["ann", "bob"].into_iter().filter(|holder| agreed.covers(holder)).collect::<Vec<_>>();

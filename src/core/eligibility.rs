@@ -1,7 +1,6 @@
-//! May this pod be resized to this target? Everything that can be told without asking the server.
+//! Client-side checks of whether a pod can be resized to a target.
 //!
-//! The order of the questions is the order in which a person would want the answer: what is wrong with the pod, who
-//! else acts on it, what is wrong with the target, what the node or the version cannot do.
+//! The checks run in order of relevance: pod state, conflicting controllers, the target, then node and version limits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +17,7 @@ use super::resources::{Amounts, ContainerResources, Key, Resources};
 use super::reversibility::memory_limit_never_comes_down;
 use super::workload::{Rival, WorkloadView};
 
-/// What the judgement depends on besides the pod and the target. What is not known is `None` and not held against
-/// the pod.
+/// The inputs besides the pod and the target. Unknown values are `None` and never make a pod ineligible.
 #[derive(Clone, Debug, Default)]
 pub struct Context<'a> {
     /// The minor version of the API server: 33 for 1.33.
@@ -28,21 +26,21 @@ pub struct Context<'a> {
     pub only_current: bool,
     /// The hash of the workload's current template.
     pub template_hash: Option<&'a str>,
-    /// What the workload's template names of the pod's own values.
+    /// The pod-level resources in the workload's template.
     pub own: Resources,
-    /// Allocatable of the pod's node. Below 1.36 nobody else tells before the kubelet does.
+    /// The allocatable resources of the pod's node. Before 1.36, only the kubelet checks them.
     pub allocatable: Option<Amounts>,
     /// The pod's node is known to run the static CPU manager.
     pub static_cpu_manager: bool,
-    /// Memory that containers of this pod use now, in bytes, where metrics say so.
+    /// Current memory usage in bytes by container, if metrics are available.
     pub memory_in_use: BTreeMap<&'a str, u64>,
     pub rivals: &'a [Rival],
-    /// The unfinished run of somebody else that has an intent for this pod, such as `deployment/web #3`.
+    /// Another active run that has selected this pod, such as `deployment/web #3`.
     pub held_by: Option<&'a str>,
 }
 
 impl<'a> Context<'a> {
-    /// What is known of a workload before any pod is looked at: the same for a plan and for the run that follows it.
+    /// The workload-level context, shared by a plan and its run.
     pub fn of(workload: &'a WorkloadView, policy: &Policy, server_minor: u32) -> Self {
         Self {
             server_minor,
@@ -58,42 +56,41 @@ impl<'a> Context<'a> {
 /// A pod that the run may resize.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Eligible {
-    /// What a patch has to carry: only the keys that differ from what the spec asks for now.
+    /// The keys that differ from the pod spec, which the patch must contain.
     pub changes: Arc<ContainerResources>,
     /// Containers that restart because their `resizePolicy` says so for a changed resource. Sorted.
     pub restarts: Vec<String>,
-    /// The spec asks for the target already (whether it was applied is for the pod's status to say).
+    /// The spec already has the target. Only the status shows whether it was applied.
     pub at_target: bool,
-    /// It does, and the pod does not have it: a resize that is Deferred, failing, or on its way.
+    /// The spec has the target but the status does not: the resize is Deferred, failing or in progress.
     pub waits: bool,
     pub concerns: Vec<Concern>,
 }
 
 impl Eligible {
-    /// Which containers the resize restarts, in a sentence.
+    /// A message that names the containers that restart.
     pub fn restarting(&self) -> Option<String> {
         let names = self.restarts.join(", ");
         (!names.is_empty()).then(|| format!("container {names} restarts, as its resizePolicy says"))
     }
 }
 
-/// A container that the target names, as it is and as it would be.
+/// A target container before and after the resize.
 struct Touched<'a> {
     name: &'a str,
     view: &'a ContainerView,
-    /// The present block overlaid with the target, with the requests that the API server adds.
+    /// The current resources overlaid with the target, plus the requests that the API server defaults.
     after: Resources,
-    /// The keys of the target that differ from the present.
+    /// The target's keys that differ from the current values.
     changes: Resources,
     /// It is in an OOM crash loop, and the target raises its memory limit.
     recovers: bool,
 }
 
-/// Before this minor version the API server resizes no pod that has values of its own (`spec.resources`).
+/// The first minor version that resizes pods with pod-level resources (`spec.resources`).
 const OWN_VALUES_SINCE: u32 = 35;
 
-/// Judges one pod. `target` may name only what shall change: each container's present block is overlaid with it, so
-/// that a judgement never takes a key away.
+/// Checks one pod. `target` may be partial: it is overlaid on each container's resources, so no key is ever removed.
 pub fn judge(pod: &PodView, target: &ContainerResources, context: &Context<'_>) -> Result<Eligible, Refusal> {
     judge_pod(pod, context)?;
     let touched = target.iter().map(|(name, wanted)| touch(pod, name, wanted)).collect::<Result<Vec<_>, _>>()?;
@@ -113,7 +110,7 @@ pub fn judge(pod: &PodView, target: &ContainerResources, context: &Context<'_>) 
         judge_fractions(pod, &touched)?;
     }
     judge_node(pod, &touched, &own, context)?;
-    // Last: a container that does not run is the better answer where it is the cause.
+    // Checked last, because a container that is not running is the more specific reason.
     if !pod.is_ready() && !is_recoverable(pod, &touched) {
         return Err(Refusal::NotReady);
     }
@@ -141,7 +138,7 @@ fn is_recoverable(pod: &PodView, touched: &[Touched<'_>]) -> bool {
         && stopped.all(|(name, _)| touched.iter().any(|one| one.recovers && one.name == &**name))
 }
 
-/// What is wrong with the pod whatever the target, and who else acts on it.
+/// Checks that do not depend on the target: pod state and conflicting controllers.
 fn judge_pod(pod: &PodView, context: &Context<'_>) -> Result<(), Refusal> {
     if let Some(oddity) = pod.oddity {
         return Err(match oddity {
@@ -168,7 +165,7 @@ fn judge_pod(pod: &PodView, context: &Context<'_>) -> Result<(), Refusal> {
     if context.only_current && is_older(pod, context.template_hash) {
         return Err(Refusal::OlderTemplate);
     }
-    // Never a guess: a run that was told to leave old pods alone must not take them for want of a right.
+    // With `--only-current`, a missing permission must not cause old pods to be resized.
     if context.only_current && context.template_hash.is_none() && pod.template_hash.is_some() {
         return Err(Refusal::TemplateUnknown);
     }
@@ -183,18 +180,18 @@ fn judge_pod(pod: &PodView, context: &Context<'_>) -> Result<(), Refusal> {
     })
 }
 
-/// `Off` only recommends, `Initial` only touches new pods; every other mode, also one newer than this program, changes
-/// or evicts pods that run.
+/// `Off` only recommends and `Initial` only affects new pods. Any other mode, even an unknown one, resizes or evicts
+/// running pods.
 fn vpa_acts_on_running_pods(mode: &str) -> bool {
     !matches!(mode, "Off" | "Initial")
 }
 
-/// Whether the pod is of another template than the workload's current one, as far as both are known.
+/// Whether the pod is known to come from a template other than the current one.
 pub fn is_older(pod: &PodView, current: Option<&str>) -> bool {
     matches!((current, pod.template_hash.as_deref()), (Some(current), Some(own)) if current != own)
 }
 
-/// Finds the container and makes sure that it can be a target.
+/// Finds the container and checks that it can be resized.
 fn touch<'a>(pod: &'a PodView, name: &'a str, wanted: &Resources) -> Result<Touched<'a>, Refusal> {
     let container = || name.to_owned();
     let Some(view) = pod.containers.get(name) else {
@@ -229,7 +226,7 @@ fn touch<'a>(pod: &'a PodView, name: &'a str, wanted: &Resources) -> Result<Touc
     Ok(Touched { name, view, after, changes: wanted.changes_from(&view.desired), recovers })
 }
 
-/// A fraction of a byte anywhere in the pod keeps every resize of it from ending.
+/// Fractional bytes anywhere in the pod prevent any resize from completing.
 fn judge_fractions(pod: &PodView, touched: &[Touched<'_>]) -> Result<(), Refusal> {
     let mut whole = ContainerResources::new();
     for (name, view) in pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init) {
@@ -260,12 +257,12 @@ fn judge_values(touched: &Touched<'_>) -> Result<(), Refusal> {
     })
 }
 
-/// A container's block as it would be after the resize.
+/// A container's resources after the resize.
 fn blocks_of<'a>(touched: &'a [Touched<'a>]) -> impl Fn(&str, &ContainerView) -> Resources + 'a {
     |name, view| touched.iter().find(|one| one.name == name).map_or(view.desired, |one| one.after)
 }
 
-/// The same of every container.
+/// Every container's resources after the resize.
 fn blocks_after<'a>(
     pod: &'a PodView,
     touched: &'a [Touched<'a>],
@@ -276,7 +273,7 @@ fn blocks_after<'a>(
 
 fn judge_qos(pod: &PodView, touched: &[Touched<'_>], own: &Resources) -> Result<(), Refusal> {
     let blocks = blocks_after(pod, touched).map(|(_, block)| block).collect::<Vec<_>>();
-    // Its own values alone decide, where it has any.
+    // Pod-level resources, if set, alone determine the class.
     let class = if own.is_empty() { qos_class(&blocks) } else { qos_class([own]) };
     if class == pod.qos {
         return Ok(());
@@ -298,7 +295,7 @@ fn judge_memory_limit(touched: &Touched<'_>, context: &Context<'_>) -> Result<()
             Some(_) => {}
         }
     }
-    // A restart begins with empty memory, so what the old process uses does not matter.
+    // A restart frees the memory, so current usage does not matter.
     match context.memory_in_use.get(touched.name) {
         Some(&in_use) if !restarts && in_use > limit => {
             Err(Refusal::MemoryInUse { container: container(), limit, in_use })
@@ -307,8 +304,8 @@ fn judge_memory_limit(touched: &Touched<'_>, context: &Context<'_>) -> Result<()
     }
 }
 
-/// What the pod's node can never give. Requests that rise are compared with the whole node: a pod that asks for more
-/// is Infeasible whatever else runs there. Ordinary init containers have ended and do not count.
+/// Resizes that are Infeasible on the pod's node: increased requests above its allocatable, or exclusive CPUs. Init
+/// containers have completed and do not count.
 fn judge_node(pod: &PodView, touched: &[Touched<'_>], own: &Resources, context: &Context<'_>) -> Result<(), Refusal> {
     let node = || pod.node.as_deref().unwrap_or("(none)").to_owned();
     let changes_cpu = touched.iter().any(|one| one.changes.present().any(|(key, _)| key.is_cpu()));
@@ -368,7 +365,7 @@ fn concerns(pod: &PodView, touched: &[Touched<'_>], own: &Resources, context: &C
     found
 }
 
-/// The same, because the pod as a whole asks for as much as before.
+/// Decreased requests that free no capacity because the pod-level request is unchanged.
 fn held_by_pod(pod: &PodView, touched: &[Touched<'_>], own: &Resources) -> Vec<Concern> {
     let held = |key: Key| {
         let shrinks = touched.iter().any(|one| one.after.get(key) < one.view.desired.get(key));
@@ -378,7 +375,7 @@ fn held_by_pod(pod: &PodView, touched: &[Touched<'_>], own: &Resources) -> Vec<C
     [Key::RequestsCpu, Key::RequestsMemory].into_iter().filter_map(held).collect()
 }
 
-/// Requests that shrink and that the node goes on counting, because an init container asks for more.
+/// Decreased requests that free less capacity than expected because an init container requests more.
 fn held_by_init_containers(pod: &PodView, touched: &[Touched<'_>]) -> Vec<Concern> {
     if !pod.has_init_containers() {
         return Vec::new();

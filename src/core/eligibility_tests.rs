@@ -1,4 +1,4 @@
-//! Tables for each refusal and concern, and the laws of a judgement.
+//! Each ineligibility reason and warning, and properties of the eligibility check.
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
@@ -20,7 +20,7 @@ fn target(text: &str) -> ContainerResources {
     containers(&[("app", text)])
 }
 
-/// `code: sentence` of the refusal, or what an eligible pod comes out with.
+/// `code: message` for an ineligible pod; otherwise its changes and warnings.
 fn show(result: Result<Eligible, Refusal>) -> String {
     match result {
         Err(refusal) => format!("{}: {refusal}", refusal.code()),
@@ -56,11 +56,11 @@ fn an_ordinary_pod_is_eligible() {
     assert_eq!(show(at_target), "eligible changes=[] restarts=[] at_target=true ");
 }
 
-/// Its spec asks for them, and a target names only some of the values.
+/// The spec already has the values of a partial target.
 #[rstest]
 #[case::and_has_them("requests.cpu=100m", false)]
 #[case::and_has_others("requests.cpu=80m", true)]
-fn a_pod_that_asks_for_the_values(#[case] has: &str, #[case] waits: bool) {
+fn a_pod_with_the_target_in_its_spec(#[case] has: &str, #[case] waits: bool) {
     let mut pod = pod(&WEB);
     let app = pod.containers.get_mut("app").unwrap();
     app.actual = Some(app.desired.overlaid(&block(has)));
@@ -77,9 +77,9 @@ fn a_pod_that_cannot_be_resized_says_why() {
     assert_snapshot!(with_pod(|pod| pod.terminating = true), @"terminating: is being deleted");
 }
 
-/// Its containers ask for 110m and 64Mi together.
+/// The containers request 110m and 64Mi in total.
 #[rstest]
-#[case::it_holds_them("requests.cpu=210m", "requests.cpu=200m", "eligible")]
+#[case::within_them("requests.cpu=210m", "requests.cpu=200m", "eligible")]
 #[case::all_together(
     "requests.cpu=200m",
     "requests.cpu=200m",
@@ -99,17 +99,17 @@ fn a_pod_that_cannot_be_resized_says_why() {
     210m for all of its containers, and the pod as a whole has limits.cpu 150m: ask for less, or raise \
     spec.resources.limits.cpu in its template"
 )]
-#[case::it_asks_for_as_much_as_before(
+#[case::unchanged_pod_level_request(
     "requests.cpu=200m",
     "requests.cpu=50m",
     "eligible changes=[\"app=requests.cpu=50m\"] \
     restarts=[] at_target=false pod-counts: its node goes on counting requests.cpu=200m, which the pod as a whole asks for \
     (spec.resources), and gets nothing back"
 )]
-fn what_the_pod_has_as_a_whole(#[case] own: &str, #[case] wanted: &str, #[case] want: &str) {
+fn pod_level_resources(#[case] own: &str, #[case] wanted: &str, #[case] want: &str) {
     let named = block(own).with(&block("requests.cpu=0"), u64::max);
     let pod = PodView { own: block(own), ..pod(&WEB) };
-    // The template names all but a request that is just the sum.
+    // The template sets every value except a request that equals the containers' sum.
     let template = if own.starts_with("requests.cpu=110m") { block("limits.cpu=150m") } else { named };
     let said = show(judge(&pod, &target(wanted), &Context { own: template, ..context() }));
     assert!(said.starts_with(want), "{said}");
@@ -121,7 +121,7 @@ fn what_the_pod_has_as_a_whole(#[case] own: &str, #[case] wanted: &str, #[case] 
 }
 
 #[test]
-fn the_quality_of_service_is_that_of_the_whole_pod() {
+fn pod_level_resources_determine_the_qos_class() {
     let own = block("requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi");
     let pod = PodView { own, qos: QosClass::Guaranteed, ..pod(&WEB) };
     assert!(judge(&pod, &target("requests.cpu=200m"), &Context { own, ..context() }).is_ok());
@@ -169,7 +169,7 @@ fn a_sidecar_is_a_target() {
 }
 
 #[test]
-fn who_else_acts_on_it() {
+fn conflicting_controllers() {
     let vpa = |mode: &str| [Rival::Vpa { name: "web".into(), mode: mode.into() }];
     let hpa = [scaler("web", &[Key::RequestsCpu, Key::RequestsMemory])];
     let cpu = "requests.cpu=200m";
@@ -205,7 +205,7 @@ fn older_templates() {
 }
 
 #[test]
-fn values_that_do_not_fit_together() {
+fn a_request_above_its_limit() {
     let judged = |text: &str| show(judge(&pod(&WEB), &target(text), &context()));
     assert_snapshot!(judged("requests.memory=256Mi"), @r#"request-above-limit: container "app" would have requests.memory 256Mi above limits.memory 128Mi: change both together"#);
     assert_snapshot!(judged("limits.memory=32Mi"), @r#"request-above-limit: container "app" would have requests.memory 64Mi above limits.memory 32Mi: change both together"#);
@@ -231,13 +231,13 @@ fn an_init_container_counts_for_the_qos_class() {
     assert!(judge(&pod, &target("limits.cpu=1"), &context()).is_ok());
 }
 
-/// The init container `migrate` runs before the others and asks for 200m.
+/// The init container `migrate` requests 200m.
 #[rstest]
 #[case::it_is_the_largest("requests.cpu=100m", "requests.cpu=20m", "and gets nothing back")]
 #[case::it_is_now("requests.cpu=300m", "requests.cpu=20m", "and gets less back than the request shrinks by")]
 #[case::it_is_smaller("requests.cpu=400m", "requests.cpu=300m", "")]
 #[case::the_request_grows("requests.cpu=100m", "requests.cpu=120m", "")]
-fn what_a_node_gets_back(#[case] app: &str, #[case] wanted: &str, #[case] want: &str) {
+fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] wanted: &str, #[case] want: &str) {
     let mut pod = pod(&[("app", app), ("migrate", "requests.cpu=200m")]);
     pod.containers.get_mut("migrate").unwrap().role = ContainerRole::Init;
     let said = judge(&pod, &target(wanted), &context()).unwrap().concerns;
@@ -282,7 +282,7 @@ fn memory_that_is_in_use() {
 }
 
 #[test]
-fn what_the_node_can_never_give() {
+fn infeasible_resizes() {
     let small = |context: &mut Context<'_>| {
         context.allocatable = Some(Amounts { cpu: Some(Millicores::new(2000)), memory: Some(Bytes::new(1 << 30)) });
     };
@@ -319,7 +319,7 @@ fn the_code_is_what_json_carries() {
 }
 
 #[test]
-fn the_servers_words_are_kept() {
+fn server_messages_are_preserved() {
     let words = || "exceeded quota: q".to_owned();
     assert_snapshot!(Refusal::LimitRange { words: words() }, @"a LimitRange forbids it: exceeded quota: q");
     assert_snapshot!(Refusal::ResourceQuota { words: words() }, @"a ResourceQuota forbids it: exceeded quota: q");
@@ -328,9 +328,9 @@ fn the_servers_words_are_kept() {
 }
 
 proptest! {
-    /// What the API server insists on, for every pod that is judged eligible.
+    /// Every eligible resize passes the API server's validation.
     #[test]
-    fn an_accepted_target_is_one_the_server_takes(a in any_block(), b in any_block(), want in any_block(), minor in 33u32..38) {
+    fn eligible_targets_pass_server_validation(a in any_block(), b in any_block(), want in any_block(), minor in 33u32..38) {
         let mut pod = pod(&[]);
         for (name, block) in [("app", a), ("log", b)] {
             if block.request_above_limit().is_some() {

@@ -1,10 +1,10 @@
-//! What the scheduler and quotas count for a pod: it is more than its containers ask for where an init container asks for more.
+//! A pod's effective requests and limits, as the scheduler and quotas compute them.
 
 use super::pod::ContainerRole;
 use super::resources::Resources;
 
-/// Containers and sidecars together, or the largest init container with the sidecars before it, whichever is more, for each
-/// key. Init containers and sidecars in the order of the spec.
+/// For each key, the larger of: all containers and sidecars together, or the largest init container plus the sidecars
+/// that start before it. Init containers and sidecars must be in spec order.
 pub fn footprint(containers: impl IntoIterator<Item = (ContainerRole, Resources)>) -> Resources {
     let (mut running, mut sidecars, mut peak) = (Resources::default(), Resources::default(), Resources::default());
     for (role, block) in containers {
@@ -30,7 +30,7 @@ mod tests {
 
     #[rstest]
     #[case::together(&[(Regular, "requests.cpu=100m"), (Regular, "requests.cpu=50m")], "requests.cpu=150m")]
-    #[case::the_init_container_asks_for_more(&[(Init, "requests.cpu=200m"), (Regular, "requests.cpu=100m")], "requests.cpu=200m")]
+    #[case::larger_init_container(&[(Init, "requests.cpu=200m"), (Regular, "requests.cpu=100m")], "requests.cpu=200m")]
     #[case::a_sidecar_runs_beside_later_ones(
         &[(Sidecar, "requests.cpu=10m"), (Init, "requests.cpu=200m"), (Regular, "requests.cpu=100m")],
         "requests.cpu=210m"
@@ -43,7 +43,7 @@ mod tests {
         &[(Init, "requests.cpu=200m,requests.memory=1Mi"), (Regular, "requests.cpu=100m,requests.memory=2Mi")],
         "requests.cpu=200m,requests.memory=2Mi"
     )]
-    fn what_is_counted(#[case] containers: &[(ContainerRole, &str)], #[case] want: &str) {
+    fn effective_requests(#[case] containers: &[(ContainerRole, &str)], #[case] want: &str) {
         assert_eq!(footprint(containers.iter().map(|(role, text)| (*role, block(text)))), block(want));
     }
 }

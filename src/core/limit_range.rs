@@ -1,21 +1,21 @@
-//! A tool's requests, fitted into what a namespace allows each container, by the rules of the vertical pod autoscaler: its
-//! values are meant to go through its own fitting, and are refused by the API server without it.
+//! Capping of recommended requests to a namespace's `LimitRange`, by the VerticalPodAutoscaler's rules. Its
+//! recommendations assume this step, and the API server may reject them without it.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use super::resources::{Amounts, ContainerResources, Key, Resources};
 
-/// The `LimitRange`s of a namespace for one container, the narrowest of each.
+/// The strictest container bounds of a namespace's `LimitRange`s.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LimitRange {
     pub min: Amounts,
     pub max: Amounts,
-    /// The limits of a container that names none.
+    /// The default limits.
     pub default: Amounts,
 }
 
-/// One request that was fitted.
+/// A request that was capped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fitted {
     pub container: String,
@@ -32,7 +32,7 @@ impl fmt::Display for Fitted {
 }
 
 impl LimitRange {
-    /// The narrower of two.
+    /// The stricter of two ranges.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let both = |a: Amounts, b: Amounts, largest: bool| {
@@ -52,14 +52,14 @@ impl LimitRange {
         }
     }
 
-    /// What containers have once the API server has put the default limits in.
+    /// The containers' resources with the default limits applied.
     pub fn completed(&self, have: &ContainerResources) -> ContainerResources {
         have.iter().map(|(name, have)| (name.clone(), as_limits(self.default).overlaid(have))).collect()
     }
 
-    /// The advised requests as far as they are allowed, and which were changed. `have`: what the containers have now,
-    /// [`completed`](Self::completed). `limits_follow`: containers whose limits keep their proportion to the requests; the
-    /// others keep their limits, and no request is above them.
+    /// The capped requests, and which of them changed. `have` is the current resources after
+    /// [`completed`](Self::completed). Containers in `limits_follow` keep their limit-to-request ratio; the others keep
+    /// their limits, which cap the requests.
     pub fn fit(
         &self,
         advised: &ContainerResources,
@@ -84,7 +84,7 @@ impl LimitRange {
         (out, changed)
     }
 
-    /// The nearest request whose limit is within the range too, in today's proportion.
+    /// The nearest request whose limit, at the current ratio, is also within the range.
     fn allowed(&self, advised: u64, have: &Resources, request: Key, limit: Key) -> u64 {
         let (min, max) = (as_limits(self.min).get(limit), as_limits(self.max).get(limit));
         let old_limit = have.get(limit).filter(|old| *old > 0);

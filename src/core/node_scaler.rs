@@ -1,4 +1,4 @@
-//! Who adds and removes nodes. Its pods move, and what only the running pods have is lost on the way.
+//! Node autoscalers. They reschedule pods, which loses values that are not in the template.
 
 use std::fmt;
 
@@ -23,15 +23,16 @@ impl fmt::Display for NodeScaler {
 }
 
 impl NodeScaler {
-    /// What becomes of the values when a pod moves, and what keeps them; `None`: they are kept, or its pods do not move.
+    /// A warning that rescheduled pods lose the values. `None` if the values are persisted or the pods are not
+    /// rescheduled.
     pub fn told(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
         let reference = &workload.reference;
-        let born = born_with(target, &workload.template);
-        if !persist.is_none() || born.is_empty() {
+        let from_template = born_with(target, &workload.template);
+        if !persist.is_none() || from_template.is_empty() {
             return None;
         }
         let keeps = match reference.kind {
-            // Its pods come with their node and go with it, and so does their number.
+            // DaemonSet pods are created and deleted with their nodes.
             WorkloadKind::DaemonSet | WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::StatefulSet => {
                 match workload.delivery {
                     Some(delivery) => {
@@ -41,13 +42,13 @@ impl NodeScaler {
                 }
             }
             WorkloadKind::ReplicaSet => "--persist keeps them".to_owned(),
-            // Nobody moves a pod that works on a job.
+            // A running Job's pods are not rescheduled.
             WorkloadKind::Job => return None,
         };
         Some(format!(
             "{self} adds and removes nodes here: a pod that comes back on another node has {} from the template, not these \
              values; {keeps}",
-            words(&born)
+            words(&from_template)
         ))
     }
 }
@@ -73,7 +74,7 @@ mod tests {
         Some(Delivery::ArgoCd),
         "`kubectl kapr commit deployment/api -n shop` writes them into git"
     )]
-    fn what_a_move_takes_away(
+    fn rescheduling_warning(
         #[case] cpu: &str,
         #[case] persist: Persist,
         #[case] delivery: Option<Delivery>,

@@ -1,14 +1,14 @@
-//! What a kubelet or the API server says of a lack of room, in a few words and with amounts as people write them.
+//! Readable forms of the kubelet's and the API server's resize errors.
 
 use super::resources::Key;
 
-/// `100m CPU left, 250m wanted`. What says anything else stays.
+/// Shortens a capacity error to `100m CPU left, 250m requested`. Other messages are unchanged.
 pub fn brief(message: &str) -> String {
     let begins = |what: &str| message.find(what);
     let Some(start) = begins("cpu, requested: ").into_iter().chain(begins("memory, requested: ")).min() else {
         return message.to_owned();
     };
-    // What stands before the sentence is ours, or names the pod.
+    // Keep kapr's own prefix, but drop the API server's, which only names the pod.
     let sentence = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(begins);
     let before = &message[..sentence.map_or(start, |at| at.min(start))];
     let ours = if before.ends_with(" is forbidden: ") { "" } else { before };
@@ -30,7 +30,7 @@ pub fn resize_error(message: &str) -> String {
     decrease.unwrap_or_else(|| message.to_owned())
 }
 
-/// `cpu, requested: 250, used: 1900, capacity: 2000`.
+/// Parses `cpu, requested: 250, used: 1900, capacity: 2000`.
 fn lack(part: &str) -> Option<String> {
     let key = if part.starts_with("cpu, ") { Key::RequestsCpu } else { Key::RequestsMemory };
     let number = |name: &str| part.split(", ").find_map(|piece| piece.strip_prefix(name)?.parse::<u64>().ok());
@@ -39,7 +39,7 @@ fn lack(part: &str) -> Option<String> {
     Some(short(key, (left, word), number("requested: ")?))
 }
 
-/// `left`: how much there is, and what it is.
+/// `left` is the available amount and `word` its label.
 pub fn short(key: Key, (left, word): (u64, &str), wanted: u64) -> String {
     let (left, wanted) = key.show_both(left, wanted);
     format!("{left} {} {word}, {wanted} wanted", if key.is_cpu() { "CPU" } else { "memory" })
@@ -65,13 +65,13 @@ mod tests {
         2147483648, allocatable: 1073741824",
         "8 CPU in all, 64 wanted; 1Gi memory in all, 2Gi wanted"
     )]
-    #[case::with_our_words(
+    #[case::with_a_prefix(
         "still Deferred after 600s: Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000",
         "still Deferred after 600s: 100m CPU left, 250m wanted"
     )]
     #[case("somebody said 12582912", "somebody said 12582912")]
     #[case::cut_off("cpu, requested: 250, used: 19", "cpu, requested: 250, used: 19")]
-    fn a_few_words(#[case] message: &str, #[case] want: &str) {
+    fn capacity_errors_are_shortened(#[case] message: &str, #[case] want: &str) {
         assert_eq!(brief(message), want);
     }
 

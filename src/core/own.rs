@@ -1,13 +1,13 @@
-//! What a pod asks for and may use as a whole (`spec.resources`), beside what its containers do.
+//! Pod-level resources (`spec.resources`).
 //!
-//! A template may name only some of these values. The others the API server makes of the containers when the pod is born, and
-//! never again: a resize has to bring them along, or no container could grow and the node would get nothing back. Seen on 1.37.
+//! The API server defaults the values that a template omits from the containers, but only at pod creation (observed on
+//! 1.37). A resize must update them too, or no container could grow and a decrease would free no capacity.
 
 use super::pod::{ContainerView, PodView};
 use super::refusal::Refusal;
 use super::resources::{Key, Resources};
 
-/// The pod's own values once its containers have these blocks. `template`: those that its template names, which stay.
+/// The pod-level resources after the containers change to `block`. Values that `template` sets are kept.
 pub fn after(pod: &PodView, template: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
     let mut after = pod.own;
     if after.is_empty() {
@@ -15,26 +15,26 @@ pub fn after(pod: &PodView, template: &Resources, block: impl Fn(&str, &Containe
     }
     let (now, then) = (together(pod, |_, view| view.desired), together(pod, block));
     for (request, limit) in Key::PAIRS {
-        let is_made =
+        let is_defaulted =
             |key: Key, made: Option<u64>| made.is_some() && pod.own.get(key) == made && template.get(key) != made;
-        if is_made(request, now.get(request)) {
+        if is_defaulted(request, now.get(request)) {
             after.set(request, then.get(request));
         }
         // The limit is never below the request.
         let made = |sum: &Resources, own: &Resources| Some(sum.get(limit)?.max(own.get(request).unwrap_or(0)));
-        if is_made(limit, made(&now, &pod.own)) {
+        if is_defaulted(limit, made(&now, &pod.own)) {
             after.set(limit, made(&then, &after));
         }
     }
     after
 }
 
-/// What the scheduler and quotas count for the pod, with these blocks instead of its own.
+/// The pod's effective resources if its containers had `block`.
 pub fn counted(pod: &PodView, template: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
     pod.footprint(&block).overlaid(&after(pod, template, &block))
 }
 
-/// Whether the pod's own values, as they would be, hold what its containers would have.
+/// Checks that the containers would stay within the pod-level resources `own`.
 pub fn judge(pod: &PodView, own: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Result<(), Refusal> {
     let sum = pod.footprint(&block);
     for (request, limit) in Key::PAIRS {
@@ -57,7 +57,7 @@ fn refuse(container: Option<&str>, wanted: (Key, Option<u64>), own: (Key, Option
     }
 }
 
-/// Requests together, and limits where every container has one.
+/// The sum of the requests, and of each limit that every container sets.
 fn together(pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
     let mut sum = pod.footprint(&block);
     for (_, limit) in Key::PAIRS {
@@ -75,9 +75,9 @@ mod tests {
     use super::*;
     use crate::core::testing;
 
-    /// As the API server was seen to make them, and to take them in a resize.
+    /// The values that a real API server defaulted and accepted in a resize.
     #[rstest]
-    #[case::made_of_the_containers("", "requests.cpu=25m", "requests.cpu=45m")]
+    #[case::defaulted_from_the_containers("", "requests.cpu=25m", "requests.cpu=45m")]
     #[case::named_in_the_template("requests.cpu=100m", "requests.cpu=100m", "requests.cpu=100m")]
     #[case::named_and_the_same_by_chance("requests.cpu=25m", "requests.cpu=25m", "requests.cpu=25m")]
     #[case::of_an_older_template("", "requests.cpu=100m", "requests.cpu=100m")]
@@ -89,7 +89,7 @@ mod tests {
     )]
     #[case::one_of_two("limits.cpu=300m", "requests.cpu=25m,limits.cpu=300m", "requests.cpu=45m,limits.cpu=300m")]
     #[case::none("", "", "")]
-    fn a_resize_brings_along_what_was_made(#[case] template: &str, #[case] own: &str, #[case] want: &str) {
+    fn a_resize_updates_defaulted_values(#[case] template: &str, #[case] own: &str, #[case] want: &str) {
         let block = testing::block;
         let mut pod =
             testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m,limits.cpu=50m")]);
@@ -100,7 +100,7 @@ mod tests {
         };
         let grown = after(&pod, &block(template), large);
         assert_eq!(grown, block(want));
-        // And back, from what is seen alone.
+        // The rollback needs only the pod's current state.
         let mut pod = PodView { own: grown, ..pod };
         let before = pod.containers["app"].desired;
         pod.containers.get_mut("app").unwrap().desired = block("requests.cpu=40m,limits.cpu=150m");
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_is_made_only_where_every_container_has_one() {
+    fn a_limit_is_defaulted_only_if_every_container_has_one() {
         let mut pod = testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m")]);
         pod.own = testing::block("requests.cpu=100m,limits.cpu=100m");
         let large = |_: &str, _: &ContainerView| testing::block("requests.cpu=20m,limits.cpu=90m");

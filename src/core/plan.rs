@@ -1,4 +1,4 @@
-//! What a run would do: a verdict for each pod, the steps, and what could not be undone. The same code decides the run.
+//! The plan of a run: each pod's eligibility, the steps, and irreversible changes. The run itself uses the same rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::workload::WorkloadView;
 /// The plan for one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// Eligible pods in StableHash order, then refused ones by name.
+    /// Eligible pods in StableHash order, then ineligible ones by name.
     pub pods: Vec<PodPlan>,
     pub steps: Vec<PlannedStep>,
 }
@@ -38,19 +38,18 @@ pub struct PodPlan {
     pub name: Box<str>,
     pub uid: PodUid,
     pub node: Option<Arc<str>>,
-    /// What the touched containers ask for now.
-    /// Shared: thousands of pods have few distinct blocks.
+    /// The target containers' current resources. Shared, because thousands of pods have few distinct values.
     pub before: Arc<ContainerResources>,
     pub verdict: Result<Eligible, Refusal>,
     /// What the scheduler and quotas count for the pod.
     pub counts: Counts,
-    /// The pod's own values, where it has any.
+    /// Pod-level resources, if any.
     pub own: Option<Box<Counts>>,
     /// See [`PodView::preempts_below`].
     pub preempts_below: Option<i32>,
-    /// What could not be taken back on this pod.
+    /// Changes that cannot be rolled back on this pod.
     pub one_way: Vec<OneWay>,
-    /// The step that takes the pod, from 0.
+    /// The zero-based step that selects the pod.
     pub step: Option<usize>,
 }
 
@@ -61,14 +60,14 @@ pub struct Counts {
     pub after: Resources,
 }
 
-/// Pods that a server answers alike: the same values now, the same changes.
+/// Pods with the same resources and changes, for which one dry run is enough.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shape {
-    /// Indices into `Plan::pods`; the first one is asked for all.
+    /// Indices into `Plan::pods`. The first pod represents the others.
     pub pods: Vec<usize>,
 }
 
-/// Judges every pod of the workload.
+/// Checks every pod of the workload and assigns the steps.
 pub fn plan<'a>(
     workload: &WorkloadView,
     pods: impl IntoIterator<Item = &'a PodView>,
@@ -126,16 +125,16 @@ fn counts(pod: &PodView, changes: &ContainerResources, template: &Resources) -> 
     (Counts { before, after: own::counted(pod, template, after) }, own.map(Box::new))
 }
 
-/// Distinct blocks, each held once.
+/// Interner for container resources.
 #[derive(Default)]
 struct Blocks {
     all: BTreeSet<Arc<ContainerResources>>,
-    /// Most pods have what the pod before them has.
+    /// Most pods equal the previous one.
     last: Option<Arc<ContainerResources>>,
 }
 
 impl Blocks {
-    /// What the pod asks for in the containers that are to change.
+    /// The pod's current resources for the target containers.
     fn before(&mut self, pod: &PodView, target: &ContainerResources) -> Arc<ContainerResources> {
         let is_same = |last: &&Arc<ContainerResources>| {
             let desired = |name: &String| pod.containers.get(name.as_str()).map(|view| view.desired);
@@ -147,7 +146,6 @@ impl Blocks {
         before
     }
 
-    /// The first block that was equal to this one.
     fn shared(&mut self, block: Arc<ContainerResources>) -> Arc<ContainerResources> {
         if let Some(same) = self.all.get(&block) {
             return Arc::clone(same);
@@ -157,7 +155,7 @@ impl Blocks {
     }
 }
 
-/// What could not be taken back on this pod, which asks for `before` now.
+/// The irreversible changes on a pod whose current resources are `before`.
 pub fn one_way(
     pod: &PodView,
     before: &ContainerResources,
@@ -181,7 +179,7 @@ impl Plan {
         self.pods.iter().filter_map(|pod| pod.verdict.as_ref().err().map(|refusal| (pod, refusal)))
     }
 
-    /// What the steps do to their pods.
+    /// The resource changes of the selected pods.
     pub fn changes(&self) -> Vec<Change> {
         let changing = self.eligible().map(|(pod, _)| pod).filter(|pod| pod.step.is_some());
         let change = |pod: &PodPlan| Change {
@@ -193,34 +191,34 @@ impl Plan {
         changing.map(change).collect()
     }
 
-    /// Pods of the steps whose spec does not ask for the target yet.
+    /// Selected pods whose spec does not have the target yet.
     pub fn to_change(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_some()).count()
     }
 
-    /// Pods of the steps that ask for the target and do not have it.
+    /// Selected pods that have the target in their spec but not in their status.
     pub fn waiting(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| eligible.waits && pod.step.is_some()).count()
     }
 
-    /// Eligible pods without the values that no step takes.
+    /// Eligible pods that are not at target and that no step selects.
     pub fn beyond_steps(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_none()).count()
     }
 
-    /// A run takes at least this long. A step that adds no pod takes no time.
+    /// The minimum duration of the run. A step that adds no pod takes no time.
     pub fn least_time(&self, policy: &Policy) -> Duration {
         let before = std::iter::once(0).chain(self.steps.iter().map(|step| step.pods));
         let growing = self.steps.iter().zip(before).filter(|(step, before)| step.pods > *before).count();
         policy.step_takes().saturating_mul(u32::try_from(growing).unwrap_or(u32::MAX))
     }
 
-    /// Each distinct thing that could not be undone in place.
+    /// The distinct changes that cannot be rolled back in place.
     pub fn one_way(&self) -> BTreeSet<&OneWay> {
         self.pods.iter().flat_map(|pod| &pod.one_way).collect()
     }
 
-    /// The nodes with the most pods to change. One is enough to hold a run up.
+    /// The nodes with the most pods to resize. One full node is enough to stall a run.
     pub fn busiest_nodes(&self, most: usize) -> Vec<Arc<str>> {
         let mut nodes = BTreeMap::<_, usize>::new();
         for (pod, _) in self.eligible().filter(|(pod, eligible)| pod.step.is_some() && !eligible.at_target) {
@@ -231,7 +229,7 @@ impl Plan {
         nodes.into_iter().take(most).map(|(_, name)| name).collect()
     }
 
-    /// Pods of the steps that would change, grouped by what the server would be asked.
+    /// The pods to resize, grouped by identical patches.
     pub fn shapes(&self) -> Vec<Shape> {
         let mut shapes = BTreeMap::<(&ContainerResources, &ContainerResources, Option<&Counts>), Vec<usize>>::new();
         for (at, pod) in self.pods.iter().enumerate() {

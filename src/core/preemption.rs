@@ -1,5 +1,5 @@
-//! Who would have to leave for a pod that grows. From Kubernetes 1.38 on the scheduler sends pods of lower priority away where a
-//! resize does not fit otherwise, whatever their budgets say; a dry run does not tell.
+//! Prediction of the pods that a resize would preempt. Since Kubernetes 1.38, the scheduler preempts lower-priority
+//! pods for a resize that does not fit, even against their PodDisruptionBudgets. A dry run does not show this.
 
 use super::journal::{Fate, Run};
 use super::own;
@@ -9,24 +9,23 @@ use super::resources::{Amounts, Key, Resources};
 use super::room::{Change, NodeRoom, Shortage, Tenant, shortages};
 use super::workload::WorkloadRef;
 
-/// The first minor version in which a resize sends pods away.
+/// The first minor version in which a resize preempts pods.
 pub const SINCE: u32 = 38;
 
-/// Pods named in a sentence.
+/// Pods named in a message.
 const NAMED: usize = 5;
 
-/// What the changes would do to others.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Preemption {
     Nobody,
-    /// These would leave, as `namespace/name`.
+    /// The victims, as `namespace/name`.
     Leave(Vec<Box<str>>),
-    /// So many pods of a raised priority grow on nodes that may not be looked at.
+    /// The number of high-priority pods that grow on nodes that cannot be read.
     Unknown(usize),
 }
 
 impl Preemption {
-    /// In a sentence; `None`: there is nothing to tell.
+    /// `None` if no pod would be preempted.
     pub fn told(&self, workload: &WorkloadRef) -> Option<String> {
         match self {
             Self::Nobody => None,
@@ -50,7 +49,7 @@ pub fn judge(changes: &[Change], nodes: &[NodeRoom]) -> Preemption {
     if !leave.is_empty() {
         return Preemption::Leave(leave);
     }
-    // Below the usual priority are only pods that were meant to make room.
+    // Pods below the default priority are meant to be preempted.
     let is_seen = |pod: &Change| nodes.iter().any(|node| node.sees_all && pod.node.as_ref() == Some(&node.name));
     match changes.iter().filter(|pod| may_preempt(pod) && !is_seen(pod)).count() {
         0 => Preemption::Nobody,
@@ -58,13 +57,12 @@ pub fn judge(changes: &[Change], nodes: &[NodeRoom]) -> Preemption {
     }
 }
 
-/// Whether the pod grows, and others of the usual priority would have to leave for it.
+/// Whether the pod grows and could preempt pods of the default priority.
 pub fn may_preempt(pod: &Change) -> bool {
     pod.preempts_below.is_some_and(|priority| priority > 0) && pod.grows()
 }
 
-/// What a rollback of the run does to its pods.
-/// `template`: what the template names of the pods' own values.
+/// The changes of rolling the run back. `template` has the template's pod-level resources.
 pub fn back(run: &Run, pods: &[PodView], template: &Resources) -> Vec<Change> {
     let change = |pod: &PodView| {
         let intent = run.intents.get(&pod.uid).filter(|intent| intent.fate != Fate::Foreign)?;
@@ -81,32 +79,32 @@ pub fn back(run: &Run, pods: &[PodView], template: &Resources) -> Vec<Change> {
     pods.iter().filter_map(change).collect()
 }
 
-/// Nodes without room for all of these pods. Where others make it, nobody waits for it.
-pub fn lasting_shortages(changes: &[Change], nodes: &[NodeRoom], ends_others: bool) -> Vec<Shortage> {
-    let makes_room = |node: &&NodeRoom| ends_others && !leavers(changes, node).is_empty();
-    let nodes = nodes.iter().filter(|node| !makes_room(node)).cloned().collect::<Vec<_>>();
+/// Shortages on the nodes where preemption would not resolve them.
+pub fn lasting_shortages(changes: &[Change], nodes: &[NodeRoom], can_preempt: bool) -> Vec<Shortage> {
+    let preempts = |node: &&NodeRoom| can_preempt && !leavers(changes, node).is_empty();
+    let nodes = nodes.iter().filter(|node| !preempts(node)).cloned().collect::<Vec<_>>();
     shortages(changes, &nodes)
 }
 
-/// What a rollback would meet on the nodes, in sentences.
+/// The capacity warnings for a rollback.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WayBack {
-    /// Whom the scheduler would end for it.
+    /// The pods that the scheduler would preempt.
     pub leave: Option<String>,
-    /// Nodes that have no room for it.
+    /// Nodes that lack capacity.
     pub too_full: Vec<String>,
 }
 
 impl WayBack {
-    pub fn new(workload: &WorkloadRef, changes: &[Change], nodes: &[NodeRoom], ends_others: bool) -> Self {
+    pub fn new(workload: &WorkloadRef, changes: &[Change], nodes: &[NodeRoom], can_preempt: bool) -> Self {
         Self {
-            leave: ends_others.then(|| judge(changes, nodes)).and_then(|judged| judged.told(workload)),
-            too_full: lasting_shortages(changes, nodes, ends_others).iter().map(ToString::to_string).collect(),
+            leave: can_preempt.then(|| judge(changes, nodes)).and_then(|judged| judged.told(workload)),
+            too_full: lasting_shortages(changes, nodes, can_preempt).iter().map(ToString::to_string).collect(),
         }
     }
 }
 
-/// Resizes the pods on this node one after the other, as the scheduler would see it, and names those that leave.
+/// Simulates the resizes on this node in order, and returns the victims.
 fn leavers(changes: &[Change], node: &NodeRoom) -> Vec<Box<str>> {
     let mut tenants = node.tenants.clone();
     let mut gone = Vec::new();
@@ -114,7 +112,7 @@ fn leavers(changes: &[Change], node: &NodeRoom) -> Vec<Box<str>> {
         let Some(at) = tenants.iter().position(|tenant| tenant.uid == pod.uid) else { continue };
         let mut own = tenants.remove(at);
         let of = |block: &Resources| block.requests;
-        // What is counted beside its containers stays.
+        // The pod overhead is unchanged.
         let beside = own.asks.with(of(&pod.counts.before), u64::saturating_sub);
         let wants = beside.with(of(&pod.counts.after), u64::saturating_add);
         if let Some(left) = make_room(node, &mut tenants, pod.preempts_below, wants) {
@@ -126,7 +124,7 @@ fn leavers(changes: &[Change], node: &NodeRoom) -> Vec<Box<str>> {
     gone
 }
 
-/// Those who leave so that `wants` fits beside the rest; `None`: it does not fit, and nobody leaves.
+/// The victims that let `wants` fit. `None` if it cannot fit, in which case no pod is preempted.
 fn make_room(
     node: &NodeRoom,
     tenants: &mut Vec<Tenant>,
@@ -139,7 +137,7 @@ fn make_room(
         [Key::RequestsCpu, Key::RequestsMemory].into_iter().all(|key| within(get(sum, key), get(node.allocatable, key)))
     };
     let add = |sum: Amounts, tenant: &Tenant| sum.with(tenant.asks, u64::saturating_add);
-    // Who is still to come counts where it is at least as important.
+    // Nominated pods count if their priority is at least as high.
     let counts = |tenant: &&Tenant| !tenant.is_coming || preempts_below.is_none_or(|own| tenant.priority >= own);
     if fits(tenants.iter().filter(counts).fold(wants, add)) {
         return Some(Vec::new());
@@ -151,7 +149,7 @@ fn make_room(
     if !fits(sum) {
         return None;
     }
-    // All of lower priority are taken away and put back while they fit.
+    // Like the scheduler: remove all lower-priority pods, then add back those that fit.
     *tenants = stay;
     let (mut back, mut gone) = (Vec::new(), Vec::new());
     for tenant in in_order(node, lower) {
@@ -162,7 +160,7 @@ fn make_room(
             gone.push(tenant);
         }
     }
-    // The scheduler's order has no rule for these.
+    // The scheduler's order is undefined for such ties.
     let is_like = |one: &Tenant, other: &Tenant| (one.priority, one.since) == (other.priority, other.since);
     let named = gone.into_iter().map(|tenant| {
         let is_open = back.iter().any(|other| is_like(other, &tenant) && other.budgets == tenant.budgets);
@@ -173,7 +171,7 @@ fn make_room(
     Some(named)
 }
 
-/// First those that a budget cannot spare, then the rest; of each the most important and oldest first.
+/// The order of reprieve: pods whose PodDisruptionBudget would be violated first, each group by priority and then age.
 fn in_order(node: &NodeRoom, mut tenants: Vec<Tenant>) -> Vec<Tenant> {
     tenants.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.since.cmp(&b.since)));
     let mut left = node.budgets.clone();
@@ -232,15 +230,15 @@ mod tests {
     }
 
     #[rstest]
-    #[case::there_is_room("200m", Some(10), &[0, 0], "")]
-    #[case::one_leaves_for_two("600m", Some(10), &[0, 0], "pay/low-1")]
-    #[case::both_leave("950m", Some(10), &[0, 0], "pay/low-0 pay/low-1")]
+    #[case::enough_capacity("200m", Some(10), &[0, 0], "")]
+    #[case::one_victim_for_two_resizes("600m", Some(10), &[0, 0], "pay/low-1")]
+    #[case::two_victims("950m", Some(10), &[0, 0], "pay/low-0 pay/low-1")]
     #[case::the_less_important_one("600m", Some(10), &[1, 2], "pay/low-0")]
-    #[case::of_equal_priority_nobody("600m", Some(0), &[0, 0], "")]
+    #[case::equal_priority("600m", Some(0), &[0, 0], "")]
     #[case::a_policy_of_never("600m", None, &[0, 0], "")]
     #[case::larger_than_the_node("3", Some(10), &[0, 0], "")]
     #[case::not_even_then("1900m", Some(10), &[20, 0], "")]
-    fn who_leaves(#[case] cpu: &str, #[case] priority: Option<i32>, #[case] others: &[i32], #[case] want: &str) {
+    fn victim_selection(#[case] cpu: &str, #[case] priority: Option<i32>, #[case] others: &[i32], #[case] want: &str) {
         let others = others.iter().zip(["low-0", "low-1"]).zip([9, 1]);
         let others = others.map(|((priority, name), age)| tenant(name, *priority, "requests.cpu=700m", age));
         let mut left = match judged(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
@@ -255,22 +253,22 @@ mod tests {
     #[rstest]
     #[case::the_usual_priority(Some(0), Preemption::Nobody)]
     #[case::a_raised_one(Some(10), Preemption::Unknown(2))]
-    #[case::that_sends_nobody_away(None, Preemption::Nobody)]
-    fn what_cannot_be_seen(#[case] priority: Option<i32>, #[case] want: Preemption) {
+    #[case::preemption_policy_never(None, Preemption::Nobody)]
+    fn unreadable_nodes(#[case] priority: Option<i32>, #[case] want: Preemption) {
         assert_eq!(judged("600m", priority, &[], |node| node.sees_all = false), want);
     }
 
     #[test]
-    fn a_node_that_spares_its_pods() {
+    fn a_node_can_disable_preemption() {
         let others = [tenant("low", 0, "requests.cpu=1400m", 0)];
         assert_eq!(judged("600m", Some(10), &others, |node| node.spares = true), Preemption::Nobody);
     }
 
-    /// Two of equal priority; the younger one is under a budget.
+    /// Two pods of equal priority. The younger one has a PodDisruptionBudget.
     #[rstest]
-    #[case::that_spares_nobody(0, "pay/low-0")]
-    #[case::that_spares_one(1, "pay/low-1")]
-    fn who_is_guarded_by_a_budget_stays_longer(#[case] allowed: i64, #[case] want: &str) {
+    #[case::no_disruption_allowed(0, "pay/low-0")]
+    #[case::one_disruption_allowed(1, "pay/low-1")]
+    fn pods_with_a_disruption_budget_are_preempted_last(#[case] allowed: i64, #[case] want: &str) {
         let mut others = [("low-0", 9), ("low-1", 1)].map(|(name, age)| tenant(name, 0, "requests.cpu=700m", age));
         others[1].budgets = vec![0];
         let left = judged("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
@@ -278,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_as_old_nobody_knows() {
+    fn a_tie_is_reported() {
         let others = ["low-0", "low-1"].map(|name| tenant(name, 0, "requests.cpu=700m", 0));
         assert_eq!(
             judged("600m", Some(10), &others, |_| {}),
@@ -286,11 +284,11 @@ mod tests {
         );
     }
 
-    /// Others made room for it already.
+    /// A pod that is nominated for the node.
     #[rstest]
     #[case::as_important(10, "pay/low")]
     #[case::less_important(9, "")]
-    fn who_is_coming_counts(#[case] priority: i32, #[case] want: &str) {
+    fn nominated_pods_count(#[case] priority: i32, #[case] want: &str) {
         let coming = Tenant { is_coming: true, ..tenant("next", priority, "requests.cpu=700m", 0) };
         let others = [tenant("low", 0, "requests.cpu=700m", 0), coming];
         let left = judged("600m", Some(10), &others, |_| {});

@@ -1,12 +1,12 @@
-//! The QOS class that Kubernetes gives a pod. A resize that would change it is refused by the API server.
+//! A pod's QoS class. The API server rejects a resize that would change it.
 //!
 //! Rules: `pkg/apis/core/v1/helper/qos` (`ComputePodQOS`) over all containers, init containers and sidecars included.
 
 use super::pod::QosClass;
 use super::resources::{Key, Resources};
 
-/// The class of a pod with these containers (every container of the pod, of any role). A limit without a request
-/// counts as a request too, as the API server fills it in. Zero counts as absent.
+/// The class of a pod with these containers, of all roles. A missing request defaults to the limit, and zero counts as
+/// unset.
 pub fn qos_class<'a>(containers: impl IntoIterator<Item = &'a Resources>) -> QosClass {
     let mut any = false;
     let mut guaranteed = true;

@@ -1,4 +1,4 @@
-//! Why a pod is left alone: one named reason with its sentence, and the worries that do not stop a resize.
+//! Reasons why a pod is ineligible for a resize, and warnings about eligible pods.
 
 use std::fmt;
 
@@ -9,20 +9,19 @@ use super::resize::POD_LIMIT_ADVICE;
 use super::resources::{ContainerResources, Key};
 use super::scaler::{Moved, Scaler, Share};
 
-/// Why the run may not resize a pod. A refusal is an answer, not an error.
+/// Why a run may not resize a pod. This is a result, not an error.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "camelCase", tag = "code")]
 pub enum Refusal {
-    /// `phase` is the pod's phase.
     NotRunning {
         phase: &'static str,
     },
     Terminating,
-    /// A pod that is not well before cannot show whether the change was good for it.
+    /// A pod that is already unready cannot validate the change.
     NotReady,
     /// Only with `--only-current`.
     OlderTemplate,
-    /// Only with `--only-current`: the newest template is not known.
+    /// Only with `--only-current`: the current template is unknown.
     TemplateUnknown,
     MirrorPod,
     Windows,
@@ -31,18 +30,18 @@ pub enum Refusal {
     ContainerMissing {
         container: String,
         nearest: Option<String>,
-        /// The containers that there are.
+        /// The pod's containers.
         known: Vec<String>,
     },
     InitContainer {
         container: String,
     },
-    /// `state` is the reason the container waits with, or `terminated`, or `no status yet`.
+    /// `state` is the waiting reason, `terminated` or `no status yet`.
     ContainerNotRunning {
         container: String,
         state: String,
     },
-    /// It has more CPU for its start: what it has of its own is not known yet, and will be set.
+    /// A startup CPU boost is active, so the container's regular values are not set yet.
     Boosted {
         container: String,
     },
@@ -57,7 +56,7 @@ pub enum Refusal {
         limit: Key,
         limit_value: u64,
     },
-    /// The pod's own values (`spec.resources`) are too small for what one container would have, or all of them together.
+    /// One container, or their sum, would exceed the pod-level resources (`spec.resources`).
     PodHoldsLess {
         container: Option<String>,
         key: Key,
@@ -71,17 +70,17 @@ pub enum Refusal {
         from: u64,
         to: u64,
     },
-    /// The same version, the same policy: a memory limit cannot be added either.
+    /// Under the same conditions, a memory limit cannot be added.
     MemoryLimitAdded {
         container: String,
     },
-    /// The new limit is below what the container uses now: the kubelet would try for ever.
+    /// The new limit is below current usage, so the kubelet would retry forever.
     MemoryInUse {
         container: String,
         limit: u64,
         in_use: u64,
     },
-    /// Computed here from the node; see `NodeCapacity` for the server's own answer.
+    /// Computed from the node. `NodeCapacity` is the API server's verdict.
     NodeAllocatable {
         node: String,
         key: Key,
@@ -91,26 +90,26 @@ pub enum Refusal {
     StaticCpuManager {
         node: String,
     },
-    /// Memory in fractions of a byte, which the change would leave: the kubelet never ends such a resize. `whole`: the next
-    /// values that it ends.
+    /// The kubelet never completes a resize while the pod has fractional bytes of memory. `whole` has the rounded-up
+    /// values.
     FractionOfByte {
         whole: ContainerResources,
     },
-    /// A limit of 0 is no limit: the kubelet keeps the one there is.
+    /// A limit of 0 means no limit, and the kubelet keeps the existing one.
     LimitRemoved {
         container: String,
         key: Key,
     },
-    /// A VerticalPodAutoscaler that would put its own values back.
+    /// A VerticalPodAutoscaler would revert the resize.
     ManagedByVpa {
         name: String,
         mode: String,
     },
-    /// An unfinished run of somebody else holds this pod.
+    /// Another active run has selected this pod.
     TouchedByOtherRun {
         run: String,
     },
-    /// The five below come from the server's dry run; `words` are the server's.
+    /// This and the following variants come from the server-side dry run and hold its message.
     LimitRange {
         words: String,
     },
@@ -123,15 +122,15 @@ pub enum Refusal {
     ServerRefuses {
         words: String,
     },
-    /// Accepted, with other values.
+    /// Admission accepted the resize but mutated the values.
     Altered {
         words: String,
     },
 }
 
 impl Refusal {
-    /// Which admission plugin spoke, from its words: the refusals of the quota and `LimitRange` plugins carry no cause
-    /// that would name them.
+    /// Identifies the admission plugin from its message, because quota and `LimitRange` errors have no structured
+    /// cause.
     pub fn of_admission(words: &str) -> Self {
         const QUOTA: [&str; 2] = ["exceeded quota", "failed quota"];
         const RANGE: [&str; 5] = [
@@ -152,12 +151,12 @@ impl Refusal {
         }
     }
 
-    /// The namespace leaves no room: it says nothing about the recommendation.
+    /// A limit of the namespace, which is no evidence against the recommendation.
     pub const fn is_namespace_limit(&self) -> bool {
         matches!(self, Self::ResourceQuota { .. } | Self::LimitRange { .. })
     }
 
-    /// The stable name of the reason, for JSON and for counting.
+    /// The stable code, for JSON and grouping.
     pub const fn code(&self) -> &'static str {
         match self {
             Self::NotRunning { .. } => "not-running",
@@ -193,12 +192,11 @@ impl Refusal {
     }
 }
 
-/// One sentence with the way out: nobody guesses which pods are old.
 const TEMPLATE_UNKNOWN: &str = "may belong to an older template (--only-current): which one is the newest cannot be told \
                                 without the right to list controllerrevisions.apps";
 
 impl fmt::Display for Refusal {
-    /// A lower-case fragment that reads after `pod web-0: `.
+    /// A lower-case fragment that follows `pod web-0: `.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotRunning { phase } => write!(f, "is {phase}, not Running"),
@@ -302,7 +300,6 @@ fn write_qos(f: &mut fmt::Formatter<'_>, from: &str, to: &str) -> fmt::Result {
     })
 }
 
-/// The class as Kubernetes writes it.
 pub const fn name_of_qos(class: QosClass) -> &'static str {
     match class {
         QosClass::Guaranteed => "Guaranteed",
@@ -311,12 +308,11 @@ pub const fn name_of_qos(class: QosClass) -> &'static str {
     }
 }
 
-/// What `plan` shows beside an eligible pod: it may be resized, and a person should know this.
+/// A warning that `plan` shows for an eligible pod.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "camelCase", tag = "code")]
 pub enum Concern {
-    /// A HorizontalPodAutoscaler scales on a share of what changes: its target moves. `by`: the object that a person would
-    /// change.
+    /// A HorizontalPodAutoscaler scales on the utilization of a changed request. `by` is the object that configures it.
     Hpa {
         name: String,
         key: Key,
@@ -326,17 +322,17 @@ pub enum Concern {
         #[serde(flatten)]
         moved: Moved,
     },
-    /// A VerticalPodAutoscaler in mode Initial: new pods are born with its values, not with these.
+    /// A VerticalPodAutoscaler in mode Initial overrides the values in new pods.
     VpaInitial { name: String },
     /// It belongs to an older template and will be replaced.
     OlderTemplate,
-    /// The API server adds this request beside a limit that stands alone.
+    /// The API server defaults this request from the new limit.
     ServerAddsRequest { container: String, key: Key, value: u64 },
-    /// A resize of somebody else is still pending on it.
+    /// Another resize is pending.
     ResizePending { reason: String },
-    /// The pod as a whole asks for more than its containers do, and the node counts that.
+    /// The scheduler counts the pod-level request, which exceeds the containers' sum.
     PodCounts { key: Key, value: u64 },
-    /// The node counts what an init container asks for, and so gets nothing back, or less than it seems.
+    /// The scheduler counts an init container's request, so the decrease frees less capacity or none.
     InitContainerCounts { key: Key, value: u64, gives_back: bool },
     /// The pod is not ready, and is eligible because the change raises the memory limit of its OOM-killed container.
     OomCrashLoop { container: String, may_need_replacement: bool },
@@ -348,7 +344,7 @@ impl Concern {
         Self::Hpa { name: scaler.name.clone(), key, by: scaler.to_string(), container, moved }
     }
 
-    /// The stable name, for JSON and for counting.
+    /// The stable code, for JSON and grouping.
     pub const fn code(&self) -> &'static str {
         match self {
             Self::Hpa { .. } => "hpa",

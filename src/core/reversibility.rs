@@ -1,4 +1,4 @@
-//! Can a change be undone in place? What cannot is named, so that `--allow-one-way` is a decision and not an accident.
+//! Changes that cannot be rolled back in place, and therefore require `--allow-one-way`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,11 +12,11 @@ use super::resources::{ContainerResources, Key, Resources};
 pub struct Context {
     /// The minor version of the API server: 33 for 1.33.
     pub server_minor: u32,
-    /// Containers whose `resizePolicy` for memory is `RestartContainer`: with a restart, 1.33 lets a limit come down.
+    /// Containers whose memory `resizePolicy` is `RestartContainer`, for which 1.33 allows a lower limit.
     pub memory_restarts: BTreeSet<String>,
 }
 
-/// A change that the reverse patch could not take back on the running pod.
+/// A change that cannot be reverted on the running pod.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", tag = "code")]
 pub enum OneWay {
@@ -51,9 +51,8 @@ impl fmt::Display for OneWay {
     }
 }
 
-/// The parts of the change from `before` to `target` that cannot be taken back in place, by container and key. Empty:
-/// the reverse patch will be accepted. `target` may name only what changes; a container that `before` lacks is skipped,
-/// as eligibility refuses it.
+/// The irreversible parts of the change from `before` to `target`, which may be partial. Containers that `before` lacks
+/// are skipped, because the eligibility check rejects them.
 pub fn judge(before: &ContainerResources, target: &ContainerResources, context: &Context) -> Vec<OneWay> {
     let pairs = target.iter().filter_map(|(name, wanted)| Some((name, before.get(name)?, wanted)));
     pairs.flat_map(|(name, before, wanted)| judge_container(name, before, wanted, context)).collect()
@@ -63,7 +62,7 @@ fn judge_container(name: &str, before: &Resources, wanted: &Resources, context: 
     let container = || name.to_owned();
     let mut found = Vec::new();
     let after = before.overlaid(wanted).with_implied_requests();
-    // A limit of 0 is none, and the kubelet keeps the last one when it is asked to go back to it.
+    // A limit of 0 means no limit, and the kubelet ignores a resize back to it.
     let has = |block: &Resources, key: Key| block.get(key).is_some_and(|value| value > 0 || !key.is_limit());
     for (key, value) in after.present().filter(|(key, _)| has(&after, *key) && !has(before, *key)) {
         found.push(if wanted.get(key).is_some() {

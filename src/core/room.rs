@@ -1,5 +1,5 @@
-//! Whether nodes have room for a plan, as far as it can be told: what a node can give, less what the pods on it ask for
-//! that may be seen. Others may ask for more, so every number of pods is the most that can fit.
+//! Node and quota capacity for a plan. Only visible pods are counted, so the number of pods that fit a node is an upper
+//! bound.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,7 +14,7 @@ use super::pod::PodUid;
 use super::preemption::may_preempt;
 use super::resources::{Amounts, ContainerResources, Key, Resources};
 
-/// A pod that gets other values.
+/// One pod's resource change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     pub uid: PodUid,
@@ -25,7 +25,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// Whether it needs more of its node.
+    /// Whether a request increases.
     pub fn grows(&self) -> bool {
         [Key::RequestsCpu, Key::RequestsMemory]
             .into_iter()
@@ -33,21 +33,20 @@ impl Change {
     }
 }
 
-/// How much has to be known of a node.
+/// How much of a node to read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Detail {
-    /// What it can give.
+    /// Its allocatable resources.
     Size,
-    /// Also who is on it.
+    /// Also its pods.
     Tenants,
-    /// Also their budgets, and who is coming: of every node, not only of the busiest.
+    /// Also their PodDisruptionBudgets and nominated pods, for every node instead of only the busiest.
     WhoLeaves,
 }
 
 impl Detail {
-    /// `ends_others`: the scheduler makes room for what grows.
-    pub fn of(changes: &[Change], ends_others: bool) -> Self {
-        if ends_others && changes.iter().any(may_preempt) {
+    pub fn of(changes: &[Change], can_preempt: bool) -> Self {
+        if can_preempt && changes.iter().any(may_preempt) {
             Self::WhoLeaves
         } else if changes.iter().any(Change::grows) {
             Self::Tenants
@@ -56,7 +55,7 @@ impl Detail {
         }
     }
 
-    /// So many nodes are looked at: each may cost two questions.
+    /// The maximum number of nodes to read. Each costs up to two requests.
     pub const fn most_nodes(self) -> usize {
         match self {
             Self::Size | Self::Tenants => 16,
@@ -65,25 +64,25 @@ impl Detail {
     }
 }
 
-/// A node as it was seen.
+/// A node's capacity and pods.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeRoom {
     pub name: Arc<str>,
     pub allocatable: Amounts,
-    /// The pods on it that may be seen, those of the workload included.
+    /// The visible pods on the node, including the workload's.
     pub tenants: Vec<Tenant>,
-    /// These are all pods on it.
+    /// The pods of all namespaces are visible.
     pub sees_all: bool,
-    /// Nobody has to leave it for a resize (`spec.podPreemptionPolicy`).
+    /// The node disables preemption for resizes (`spec.podPreemptionPolicy`).
     pub spares: bool,
-    /// How many pods each budget over its tenants can spare now.
+    /// `disruptionsAllowed` of each PodDisruptionBudget.
     pub budgets: Vec<i64>,
-    /// Who has made it, and may remove it.
+    /// The autoscaler that manages the node.
     pub scaler: Option<NodeScaler>,
 }
 
 impl NodeRoom {
-    /// What a pod that asks for so much would lack here, were it alone.
+    /// A message if the pod's requests exceed the node's allocatable resources.
     pub fn lacks(&self, pod: &Resources) -> Option<String> {
         let all = Resources { requests: self.allocatable, limits: Amounts::default() };
         [Key::RequestsCpu, Key::RequestsMemory].into_iter().find_map(|key| {
@@ -93,23 +92,23 @@ impl NodeRoom {
     }
 }
 
-/// A pod on a node, of whatever namespace.
+/// A pod on a node, in any namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tenant {
     pub uid: PodUid,
     /// `namespace/name`.
     pub name: Box<str>,
     pub priority: i32,
-    /// What the scheduler counts for it.
+    /// The requests that the scheduler counts.
     pub asks: Amounts,
     pub since: Option<Timestamp>,
-    /// Places in [`NodeRoom::budgets`].
+    /// Indices into [`NodeRoom::budgets`].
     pub budgets: Vec<usize>,
-    /// It is not there yet: others left the node for it.
+    /// Nominated for the node after a preemption, but not bound yet.
     pub is_coming: bool,
 }
 
-/// A `ResourceQuota` that counts these pods.
+/// A `ResourceQuota` that applies to the pods.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuotaRoom {
     pub name: Box<str>,
@@ -117,7 +116,7 @@ pub struct QuotaRoom {
     pub used: Resources,
 }
 
-/// A node, or a quota, that cannot give every pod what the plan asks for.
+/// A node or quota that lacks the capacity to resize every pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shortage {
     place: Place,
@@ -130,13 +129,13 @@ pub struct Shortage {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Place {
-    /// There may be pods on it that cannot be seen.
+    /// The node may have pods that are not visible.
     Node(Arc<str>),
     Quota(Box<str>),
 }
 
 impl Shortage {
-    /// Pods that would be Deferred; a quota refuses them.
+    /// The number of pods that would be Deferred. A quota rejects pods instead.
     pub const fn deferred(&self) -> usize {
         match self.place {
             Place::Node(_) => self.pods - self.fits,
@@ -161,10 +160,10 @@ impl fmt::Display for Shortage {
     }
 }
 
-/// `3000m` and `1400m`, not `3` and `1400m`: two amounts that are to be compared.
+/// Formats two amounts for comparison: `3000m` and `1400m`, not `3` and `1400m`.
 fn in_one_unit(key: Key, wanted: u64, left: u64) -> (String, String) {
     const MEBIBYTE: u64 = 1 << 20;
-    // Longer numbers are compared as people write them.
+    // Larger amounts use their usual units.
     let most = 9999 * if key.is_cpu() { 1 } else { MEBIBYTE };
     if wanted.max(left) > most {
         return key.show_both(wanted, left);
@@ -182,7 +181,7 @@ fn in_one_unit(key: Key, wanted: u64, left: u64) -> (String, String) {
     (wanted_shown, if left == 0 { key.show(0) } else { left_shown })
 }
 
-/// The scarcest resource of each node that has too little for its pods.
+/// The scarcest resource of each node that lacks capacity.
 pub fn shortages(changes: &[Change], nodes: &[NodeRoom]) -> Vec<Shortage> {
     let one = |node: &NodeRoom| {
         let here = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
@@ -194,14 +193,14 @@ pub fn shortages(changes: &[Change], nodes: &[NodeRoom]) -> Vec<Shortage> {
     nodes.iter().filter_map(one).collect()
 }
 
-/// The same for quotas, which count all pods.
+/// The scarcest resource of each quota that the changes would exceed.
 pub fn over_quota(changes: &[Change], quotas: &[QuotaRoom]) -> Vec<Shortage> {
     let pods = changes.iter().collect::<Vec<_>>();
     let one = |quota: &QuotaRoom| scarcest(&Place::Quota(quota.name.clone()), &pods, quota.hard, quota.used);
     quotas.iter().filter_map(one).collect()
 }
 
-/// Quotas in which a run leaves no room for one more pod of the template, in sentences: a rolling update needs it.
+/// Warnings for quotas that the run leaves too full for a rolling update's surge pod.
 pub fn full_after(changes: &[Change], quotas: &[QuotaRoom], template: &ContainerResources) -> Vec<String> {
     let add = |sum: Resources, block: &Resources| sum.with(&block.with_implied_requests(), u64::saturating_add);
     let next = template.values().fold(Resources::default(), add);
@@ -228,9 +227,8 @@ pub fn full_after(changes: &[Change], quotas: &[QuotaRoom], template: &Container
     quotas.iter().filter_map(one).collect()
 }
 
-/// Where pods give room back that a rollback needs again, in a sentence; `None` where nobody shrinks. `may_end_others`: the
-/// scheduler makes room for what grows.
-pub fn way_back(changes: &[Change], may_end_others: bool) -> Option<String> {
+/// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
+pub fn way_back(changes: &[Change], can_preempt: bool) -> Option<String> {
     let given = |pod: &Change, key: Key| {
         let of = |block: &Resources| block.get(key).unwrap_or(0);
         of(&pod.counts.before).saturating_sub(of(&pod.counts.after))
@@ -244,8 +242,8 @@ pub fn way_back(changes: &[Change], may_end_others: bool) -> Option<String> {
         (count, _) => format!("{count} nodes"),
     };
     let amounts = keys.iter().map(|key| format!("{} of {key}", key.show(back(*key)))).collect::<Vec<_>>();
-    let sends_away = may_end_others && pods.iter().any(|pod| pod.preempts_below.is_some_and(|priority| priority > 0));
-    let then = if sends_away { "ends them or has no room" } else { "has no room" };
+    let preempts = can_preempt && pods.iter().any(|pod| pod.preempts_below.is_some_and(|priority| priority > 0));
+    let then = if preempts { "ends them or has no room" } else { "has no room" };
     let amounts = amounts.join(" and ");
     (!keys.is_empty()).then(|| format!("{place} gets {amounts} back; where others take it, a rollback {then}"))
 }
@@ -255,7 +253,7 @@ fn scarcest(place: &Place, pods: &[&Change], total: Resources, used: Resources) 
         let sums =
             pods.iter().map(|pod| (pod.counts.before.get(key).unwrap_or(0), pod.counts.after.get(key).unwrap_or(0)));
         let sums = sums.collect::<Vec<_>>();
-        // What pods that shrink give back can be had by the others.
+        // Capacity that some pods free is available to the others.
         let back = sums.iter().map(|(before, after)| before.saturating_sub(*after)).sum::<u64>();
         let left = total.get(key)?.saturating_add(back).saturating_sub(used.get(key).unwrap_or(0));
         let more = sums.iter().map(|(before, after)| after.saturating_sub(*before));
@@ -288,7 +286,7 @@ mod tests {
     #[case("requests.cpu=2,requests.memory=1Gi", None)]
     #[case("requests.cpu=2500m,requests.memory=3Gi", Some("2 CPU in all, 2500m wanted"))]
     #[case("requests.memory=3Gi", Some("2Gi memory in all, 3Gi wanted"))]
-    fn what_a_pod_lacks_on_an_empty_node(#[case] pod: &str, #[case] want: Option<&str>) {
+    fn a_pod_above_allocatable(#[case] pod: &str, #[case] want: Option<&str>) {
         let node =
             NodeRoom { allocatable: block("requests.cpu=2,requests.memory=2Gi").requests, ..NodeRoom::default() };
         assert_eq!(node.lacks(&block(pod)).as_deref(), want);
@@ -351,7 +349,7 @@ mod tests {
     )]
     fn containers_of_a_pod_count_together(#[case] app: &str, #[case] sidecar: &str, #[case] want: Option<&str>) {
         let pods = pods([[("app", "requests.cpu=250m"), ("sidecar", "requests.cpu=50m")]; 2]);
-        assert_said(&pods, &[("app", app), ("sidecar", sidecar)], "requests.cpu=600m", want);
+        assert_shortage(&pods, &[("app", app), ("sidecar", sidecar)], "requests.cpu=600m", want);
     }
 
     /// One pod goes from 400m to 200m, the others from 100m.
@@ -361,11 +359,11 @@ mod tests {
         4,
         Some("at most 3 of 4 pods: together they ask for 300m more of requests.cpu, and it has 200m left")
     )]
-    fn pods_that_shrink_make_room(#[case] count: usize, #[case] want: Option<&str>) {
+    fn decreases_free_capacity(#[case] count: usize, #[case] want: Option<&str>) {
         let pods =
             pods((0..count).map(|at| [("app", if at == 0 { "requests.cpu=400m" } else { "requests.cpu=100m" })]));
         let full = format!("requests.cpu={}m", 300 + 100 * count);
-        assert_said(&pods, &[("app", "requests.cpu=200m")], &full, want);
+        assert_shortage(&pods, &[("app", "requests.cpu=200m")], &full, want);
     }
 
     fn pods<const N: usize>(list: impl IntoIterator<Item = [(&'static str, &'static str); N]>) -> Vec<PodView> {
@@ -376,8 +374,8 @@ mod tests {
         list.into_iter().enumerate().map(named).collect()
     }
 
-    /// On a node that has nothing left.
-    fn assert_said(pods: &[PodView], target: &[(&str, &str)], full: &str, want: Option<&str>) {
+    /// Checks the message for a full node.
+    fn assert_shortage(pods: &[PodView], target: &[(&str, &str)], full: &str, want: Option<&str>) {
         let plan = plan(&testing::workload(""), pods, &testing::containers(target), &Policy::default(), 37);
         let said = shortages(&plan.changes(), &[node(full, full)]);
         let said = said.iter().map(ToString::to_string).collect::<String>();
@@ -435,15 +433,15 @@ mod tests {
     #[case::and_has_a_raised_priority("requests.cpu=10m", Some(9), true, Some("ends them or has no room"))]
     #[case::before_1_38("requests.cpu=10m", Some(9), false, Some("has no room"))]
     #[case::it_grows("requests.cpu=30m", Some(9), true, None)]
-    fn what_a_smaller_request_gives_back_may_be_taken(
+    fn a_decrease_warns_about_rollback_capacity(
         #[case] target: &str,
         #[case] preempts_below: Option<i32>,
-        #[case] may_end_others: bool,
+        #[case] can_preempt: bool,
         #[case] want: Option<&str>,
     ) {
         let changes = five(target).changes();
         let changes = changes.into_iter().map(|change| Change { preempts_below, ..change }).collect::<Vec<_>>();
         let said = "node n1 gets 50m of requests.cpu back; where others take it, a rollback ";
-        assert_eq!(way_back(&changes, may_end_others), want.map(|then| format!("{said}{then}")));
+        assert_eq!(way_back(&changes, can_preempt), want.map(|then| format!("{said}{then}")));
     }
 }

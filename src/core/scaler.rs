@@ -1,5 +1,4 @@
-//! Horizontal autoscalers that hold what pods use against what they ask for: whose request counts, and where the target of
-//! such an autoscaler moves when the request changes.
+//! HorizontalPodAutoscalers with utilization targets, and how a changed request shifts those targets.
 
 use std::fmt;
 
@@ -8,50 +7,50 @@ use serde::{Deserialize, Serialize};
 use super::pod::{ContainerRole, ContainerView, PodView};
 use super::resources::{ContainerResources, Key, Resources};
 
-/// A `HorizontalPodAutoscaler` that scales a workload on shares of its requests.
+/// A `HorizontalPodAutoscaler` that scales a workload on utilization.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Scaler {
     pub name: String,
-    /// The `ScaledObject` of KEDA that it was made for.
+    /// The KEDA `ScaledObject` that owns it.
     pub made_for: Option<String>,
     pub shares: Vec<Share>,
-    /// Pods that it keeps now, at least and at most.
+    /// Current, minimum and maximum replicas.
     pub pods: u64,
     pub least: u64,
     pub most: u64,
 }
 
-/// One of its targets: pods shall use so much of what they ask for.
+/// A utilization target, as a percentage of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Share {
     /// The request.
     pub key: Key,
-    /// Only this container counts.
+    /// Set for a `ContainerResource` metric.
     pub container: Option<String>,
     pub percent: u64,
-    /// What they use now, in the same percents, where the autoscaler says so.
+    /// The current utilization in percent, if the status reports it.
     pub used: Option<u64>,
 }
 
-/// Where a target moves: for each pod, in millicores or bytes.
+/// A target's absolute value per pod before and after the change, in millicores or bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Moved {
     pub percent: u64,
     pub before: u64,
     pub after: u64,
-    /// Pods now and after the change, at the present load.
+    /// Replicas now and after the change, at the current load.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pods: Option<(u64, u64)>,
 }
 
-/// So far from its target an autoscaler does nothing, in percents of it.
+/// The controller's default tolerance, in percent of the target.
 const TOLERANCE: u128 = 10;
 
 impl fmt::Display for Scaler {
-    /// The object that a person would change.
+    /// The object that the user would edit.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.made_for {
             Some(name) => write!(f, "ScaledObject {name:?}"),
@@ -76,7 +75,7 @@ impl Share {
         self.container.as_deref().is_none_or(|only| only == container)
     }
 
-    /// What the autoscaler adds up for one pod: init containers have ended.
+    /// The pod's total request as the controller computes it, without init containers.
     fn asked(&self, pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> u64 {
         let counted =
             pod.containers.iter().filter(|(name, view)| view.role != ContainerRole::Init && self.counts(name));
@@ -85,7 +84,7 @@ impl Share {
 }
 
 impl Scaler {
-    /// Each target that a change of this pod moves.
+    /// The targets that the pod's change shifts.
     pub fn moved<'a>(
         &'a self,
         pod: &'a PodView,
@@ -100,7 +99,7 @@ impl Scaler {
         })
     }
 
-    /// Pods that this target alone would keep, as the autoscaler counts them.
+    /// The desired replicas for this target alone, by the controller's formula.
     fn wants(&self, percent: u64, used: u64, before: u64, after: u64) -> u64 {
         let [percent, used, before, after] = [percent, used, before, after].map(u128::from);
         let (uses, target) = (used * before, (percent * after).max(1));
@@ -110,16 +109,16 @@ impl Scaler {
     }
 }
 
-/// What a tool recommends and an autoscaler measures, with the limits beside it.
+/// Recommended requests that were excluded because an autoscaler scales on them, with their limits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Spared<'a> {
     pub values: ContainerResources,
-    /// The first one, where there are several.
+    /// The first such autoscaler.
     pub by: &'a Scaler,
 }
 
-/// Takes out of a tool's advice what autoscalers measure: the tool knows nothing of them, and each new value would make them
-/// change the number of pods, on which the tool would base the next one.
+/// Removes the requests that an autoscaler scales on from a recommender's output. Otherwise each new request would
+/// change the replica count, and with it the next recommendation.
 pub fn spare<'a>(scalers: &'a [Scaler], advised: &mut ContainerResources) -> Option<Spared<'a>> {
     let mut spared = None;
     for (container, block) in &mut *advised {
@@ -150,7 +149,7 @@ mod tests {
         Scaler { name: "web".to_owned(), shares: vec![share], pods: 5, least: 1, most: 10, ..Scaler::default() }
     }
 
-    /// `app` goes from 100m to `cpu`, beside 100m of `log`.
+    /// `app` goes from 100m to `cpu`; `log` stays at 100m.
     #[rstest]
     #[case::all_containers_count(None, "300m", None, "160m 320m the same load keeps fewer pods")]
     #[case::only_this_one(Some("app"), "250m", None, "80m 200m the same load keeps fewer pods")]
@@ -170,7 +169,7 @@ mod tests {
     )]
     #[case::near_enough(Some("app"), "95m", Some(80), "80m 76m at the present load it alone keeps 5 pods, as now")]
     #[case::idle(Some("app"), "50m", Some(2), "80m 40m at the present load it alone keeps about 1 pods instead of 5")]
-    fn where_a_target_moves(
+    fn a_changed_request_shifts_the_target(
         #[case] container: Option<&str>,
         #[case] cpu: &str,
         #[case] used: Option<u64>,
@@ -197,11 +196,7 @@ mod tests {
         "app=requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi",
         "log=requests.cpu=50m"
     )]
-    fn a_tool_is_not_followed_where_an_autoscaler_measures(
-        #[case] container: Option<&str>,
-        #[case] stays: &str,
-        #[case] want: &str,
-    ) {
+    fn autoscaled_requests_are_excluded(#[case] container: Option<&str>, #[case] stays: &str, #[case] want: &str) {
         let app = "requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=2Gi";
         let mut advised = containers(&[("app", app), ("log", "requests.cpu=50m")]);
         let scalers = [scaler(Key::RequestsCpu, container, None)];

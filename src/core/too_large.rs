@@ -1,4 +1,4 @@
-//! Pods that a change would make larger than their node: no waiting helps there.
+//! Pods that would exceed their node's allocatable resources, so that the resize is Infeasible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,7 @@ use super::policy::OnInfeasible;
 use super::rollout::observation::ResizeAnswer;
 
 impl Facts {
-    /// Pods that would be larger than their node, by their places in the plan. Where the node is not known, the API server has
-    /// said so of one like it.
+    /// Their indices in the plan. If a node cannot be read, the dry run of a pod with the same shape decides.
     pub fn too_large(&self) -> BTreeSet<usize> {
         let nodes = self.nodes.iter().map(|node| (&node.name, node)).collect::<BTreeMap<_, _>>();
         let refused = self.refused_by_nodes().flat_map(|(asked, _)| &asked.pods).collect::<BTreeSet<_>>();
@@ -22,7 +21,7 @@ impl Facts {
         self.plan.pods.iter().enumerate().filter(is_larger).map(|(at, _)| at).collect()
     }
 
-    /// The same in a sentence.
+    /// A warning about these pods.
     pub fn told_too_large(&self, decided: &Decided) -> Option<String> {
         let all = self.too_large();
         let first = *all.first()?;

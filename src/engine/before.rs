@@ -1,4 +1,4 @@
-//! Everything that is asked before a run, each thing once. What the answers mean is decided in `core/before.rs`.
+//! Preflight reads, each made once. `core` evaluates the results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,7 +40,7 @@ use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::metrics::{Metrics, MetricsError, connect, discover};
 use crate::store::{KubeStore, StoreError, Stored, Subject, Version};
 
-/// Who asks, and through which ports.
+/// The clients and identity for preflight reads.
 pub struct Before<'a> {
     pub connection: &'a Connection,
     pub cluster: &'a KubeCluster,
@@ -54,23 +54,23 @@ pub struct Before<'a> {
     pub is_read_only: bool,
 }
 
-/// How much is asked.
+/// How much to check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Depth {
-    /// Nothing that only the API server's admission could answer.
+    /// No server-side dry run.
     Client,
-    /// For a plan. Who may not read the record still gets one.
+    /// For a plan, which also works without permission to read the record.
     Plan,
-    /// For a run that is to begin: also what it may do, and whether its analysis can tell anything.
+    /// For a run: also checks permissions and the analysis.
     Run,
 }
 
-/// Why there are no facts.
+/// Why preflight could not finish.
 #[derive(Debug)]
 pub enum NoFacts {
-    /// Without this the rest cannot be asked.
+    /// An error that prevents the remaining checks.
     Refused(Objection),
-    /// There is no such workload.
+    /// The workload does not exist.
     Absent(Objection),
     Engine(EngineError),
     Failure(Failure),
@@ -82,31 +82,31 @@ impl<E: Into<EngineError>> From<E> for NoFacts {
     }
 }
 
-/// A dry run asks for at most this many distinct shapes; more says nothing new.
+/// The maximum number of pod shapes to dry-run.
 const MOST_SHAPES: usize = 32;
 
-/// So long a dry run waits for a server that has too many requests.
+/// How long a dry run retries after 429 responses.
 const DRY_RUN_PATIENCE: Duration = Duration::from_mins(1);
 
-/// Nobody waits longer for a note.
+/// Timeout for the best-effort write that marks a run as persisted.
 const NOTING: Duration = Duration::from_secs(5);
 
 impl Before<'_> {
-    /// Asks everything that matters for this recommendation. Stops as soon as the core has a reason not to begin.
+    /// Runs the preflight for a recommendation, and stops early once there is an error.
     pub async fn ask(&self, decided: &Decided, depth: Depth) -> Result<Facts, NoFacts> {
         Ok(self.ask_to_write(decided, depth).await?.0)
     }
 
-    /// With the version of the record, for who goes on to write it.
+    /// Also returns the record's version, for a later write.
     pub async fn ask_to_write(&self, decided: &Decided, depth: Depth) -> Result<(Facts, Version), NoFacts> {
-        // Many questions are held at once: too much for the stack of whoever waits for them.
+        // The future is too large for the caller's stack.
         Box::pin(self.ask_each(decided, depth)).await
     }
 
     async fn ask_each(&self, decided: &Decided, depth: Depth) -> Result<(Facts, Version), NoFacts> {
         let reference = &decided.recommendation.workload;
         if depth == Depth::Run {
-            // Before anything is asked that would be forbidden: a single refusal names every right that is missing.
+            // Checked first, so that a single error names every missing permission.
             self.expect_rights(decided).await?;
         }
         let mut workload = self.workload(reference).await?;
@@ -180,7 +180,7 @@ impl Before<'_> {
         surge::warning(&pod, &facts.plan.changes(), &nodes).filter(|_| nodes.len() == count)
     }
 
-    /// What a rollback of the run would meet on the nodes.
+    /// Checks node capacity for a rollback of the run.
     pub async fn ask_back(&self, workload: &WorkloadView, run: &Run) -> Result<WayBack, ClusterError> {
         let changes = back(run, &self.cluster.glance_at_pods(workload).await?, &workload.own);
         let detail = Detail::of(&changes, self.version.is_at_least(SINCE));
@@ -190,12 +190,11 @@ impl Before<'_> {
         Ok(WayBack::new(&workload.reference, &changes, &nodes, detail == Detail::WhoLeaves))
     }
 
-    /// The workload, if there is one. That its template has come to carry validated values is written down by whoever sees
-    /// it first.
+    /// Gets the workload. If its template has received validated values, also records that.
     pub async fn find(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         let found = self.cluster.glance(reference).await?;
         if let Some(workload) = found.as_ref().filter(|workload| workload.carries.is_some() && !self.is_read_only) {
-            // Who may only read sees it all the same.
+            // Errors are ignored, so that read-only users still get the workload.
             let _ = tokio::time::timeout(NOTING, self.note_news(workload)).await;
         }
         Ok(found)
@@ -208,7 +207,7 @@ impl Before<'_> {
         }
     }
 
-    /// What is missing: the workload, or all of its namespace.
+    /// The error for a missing workload, or for its missing namespace.
     pub async fn absent(&self, reference: &WorkloadRef) -> Objection {
         match namespace_exists(&self.connection.read, &reference.namespace).await {
             Ok(Some(false)) => objection::no_namespace(&reference.namespace),
@@ -246,7 +245,7 @@ impl Before<'_> {
         }
     }
 
-    /// Has the API server judge one pod of each shape.
+    /// Dry-runs the resize of one pod of each shape.
     async fn dry_runs(&self, workload: &WorkloadView, plan: &Plan, pods: &[PodView]) -> Result<Vec<DryRun>, NoFacts> {
         let shapes = plan.shapes();
         let asks = shapes.iter().take(MOST_SHAPES).filter_map(|shape| {
@@ -273,7 +272,7 @@ impl Before<'_> {
         answers.await.into_iter().collect()
     }
 
-    /// It stores nothing, so it comes again when the server asks for that.
+    /// Retries after a 429, which is safe because a dry run stores nothing.
     async fn dry_run(&self, namespace: &str, resize: &Resize) -> ResizeAnswer {
         let mut left = DRY_RUN_PATIENCE;
         loop {
@@ -287,7 +286,7 @@ impl Before<'_> {
         }
     }
 
-    /// What only matters once the run may begin.
+    /// The checks that only matter if the run can otherwise start.
     async fn ask_for_run(&self, facts: &mut Facts, decided: &Decided, pods: Vec<PodView>) -> Result<(), NoFacts> {
         let namespace = &facts.workload.reference.namespace;
         if decided.policy.evicts() {
@@ -295,7 +294,7 @@ impl Before<'_> {
             let mode = if is_served { Mode::Request } else { Mode::Api };
             facts.lacks.extend(self.lack(namespace, &rights_to(mode), LackOf::Work).await?);
             let drives = if is_served { rights_to(Mode::Drive) } else { Vec::new() };
-            // Whether controllers answer is not known before the first eviction.
+            // Whether the cluster has eviction controllers only shows at the first eviction.
             if let Some(first) = self.missing(namespace, &drives).await?.first() {
                 facts.warnings.push(format!("evictions need controllers in the cluster: this process may not {first}"));
             }
@@ -313,21 +312,20 @@ impl Before<'_> {
         if !decided.policy.persist.is_none() {
             facts.next_pods = self.next_pods(facts, decided).await?;
         }
-        // A run that goes on keeps what was measured when it began.
+        // A resumed run keeps its original measurements.
         if facts.record.active().is_none_or(|run| run.started.revision != decided.revision()) {
             facts.metrics = self.measure(facts, decided, pods).await;
         }
         Ok(())
     }
 
-    /// Whether pods could be born with the values: a `LimitRange` or a `ResourceQuota` would stop them, whatever a policy
-    /// says.
+    /// Checks that new pods would be admitted with the values: a `LimitRange` or `ResourceQuota` could reject them.
     async fn next_pods(&self, facts: &Facts, decided: &Decided) -> Result<Option<NextPods>, ClusterError> {
         let (workload, reference) = (&facts.workload, &facts.workload.reference);
         let Some(template) = self.cluster.template(reference).await? else { return Ok(None) };
         let adopts = decided.policy.persist == Persist::Adopt;
         let is_ours = facts.record.active().is_some_and(|run| run.adoption.is_some());
-        // A workload that an interrupted run holds is let go by the one that takes over.
+        // The run that takes over releases a workload that an interrupted run has paused.
         let unfit = if adopts && !is_ours {
             self.unfit(reference, decided.recommendation.containers(), None).await?
         } else {
@@ -339,7 +337,7 @@ impl Before<'_> {
         let wanted = template.with(decided.recommendation.containers());
         let (with, without) =
             tokio::join!(self.cluster.born(reference, owner, Some(&wanted)), self.cluster.born(reference, owner, None));
-        // Who may not create pods is not asked: the dry run of the resize has asked the LimitRange already.
+        // Skipped if creating pods is forbidden. The resize's dry run has already checked the LimitRange.
         let refused = match (with, without) {
             (Ok(Err(Refused(reason))), Ok(Ok(_))) => Some(reason),
             _ => None,
@@ -372,7 +370,7 @@ impl Before<'_> {
         self.expect(&workload.namespace, &needed.collect::<Vec<_>>(), of).await
     }
 
-    /// Refuses with the name of every right that is missing, and the YAML that grants it.
+    /// Fails with every missing permission and the RBAC manifest that grants it.
     pub async fn expect(&self, namespace: &str, rights: &[Right], of: LackOf) -> Result<(), NoFacts> {
         let lack = self.lack(namespace, rights, of).await?;
         lack.map_or(Ok(()), |lack| Err(NoFacts::Refused(objection::lack_of(&lack))))
@@ -388,13 +386,13 @@ impl Before<'_> {
     }
 
     async fn grant(&self, namespace: &str, missing: &[Right], of: LackOf) -> Lack {
-        // The server's name for us: what the kubeconfig calls its user means nothing to RBAC.
+        // RBAC needs the authenticated user name, not the kubeconfig's.
         let user = user_name(&self.connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
         let rights = missing.iter().map(|right| format!("{} {}", right.verb, right.resource_path())).collect();
         Lack { of, namespace: namespace.to_owned(), rights, grant: grant_yaml(missing, namespace, &user) }
     }
 
-    /// The way to the server that the settings name; `None` where nothing is asked of one.
+    /// A client for the configured Prometheus; `None` if the analysis needs none.
     pub fn metrics(&self, policy: &AnalysisPolicy, namespace: &str) -> Result<Option<Box<dyn Metrics>>, MetricsError> {
         if !policy.is_on() || !policy.prometheus.is_named() {
             return Ok(None);
@@ -402,7 +400,7 @@ impl Before<'_> {
         Ok(Some(Box::new(connect(&policy.prometheus, self.connection, namespace)?)))
     }
 
-    /// Refuses an analysis that could tell nothing, and measures what the analysis has to know of the server.
+    /// Rejects an analysis that cannot reach a verdict, and measures Prometheus's scrape interval and clock skew.
     async fn measure(
         &self,
         facts: &mut Facts,
@@ -428,7 +426,7 @@ impl Before<'_> {
         let told = metrics.time().await.map_err(|error| refused(error.to_string()))?;
         let now = self.clock.now();
         let mut server = Server { interval: Duration::ZERO, skew: skew(told, before, now) };
-        // Every eligible pod is asked about: each will be canary or control.
+        // Every eligible pod will be a canary or a control, so all need metrics.
         let eligible = facts.plan.eligible().map(|(pod, _)| &pod.uid).collect::<BTreeSet<_>>();
         let targeted = decided.recommendation.containers().keys().map(|name| name.as_str().into()).collect();
         let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect::<BTreeMap<_, _>>();
@@ -446,7 +444,7 @@ impl Before<'_> {
         Ok(Some(server))
     }
 
-    /// Names the servers that there are: which of them is meant is a person's to say.
+    /// The error for an unconfigured Prometheus, with candidate Services for the user to choose from.
     pub(super) async fn not_named(&self, who: &str) -> Objection {
         let found = discover(self.connection).await.ok();
         let found =
@@ -455,12 +453,12 @@ impl Before<'_> {
     }
 }
 
-/// What every run needs.
+/// The permissions that every run needs.
 pub fn rights_to_run() -> Vec<Right> {
     rights_for(Purpose::Rollout).into_iter().filter(|right| right.required).collect()
 }
 
-/// The server's clock against the middle of the question.
+/// The offset of the server's clock from the midpoint of the request.
 pub fn skew(told: Timestamp, before: Timestamp, now: Timestamp) -> Duration {
     let middle = after(before, elapsed(before, now) / 2);
     elapsed(told, middle).max(elapsed(middle, told))

@@ -1,4 +1,4 @@
-//! What is asked of runtimes that have a memory limit of their own, where the limit of their container changes.
+//! Preflight reads for heap settings and memory-backed volumes, for containers whose memory limit changes.
 
 use std::collections::BTreeSet;
 use std::future::ready;
@@ -13,14 +13,14 @@ use crate::core::pod::PodView;
 use crate::core::runtime::{ConfigMaps, Found, OversizedVolumes, config_maps, kinds, look, oversized_volumes};
 use crate::core::workload::WorkloadView;
 
-/// Questions that are on their way together.
+/// Concurrent requests.
 const AT_ONCE: usize = 8;
 
-/// Pods of one template are started alike: more kinds than this say nothing new.
+/// The maximum number of pod groups to read.
 const MOST_KINDS: usize = 32;
 
 impl Before<'_> {
-    /// What is not known for want of an answer is a warning.
+    /// A failed read becomes a warning.
     pub(super) async fn runtimes(
         &self,
         workload: &WorkloadView,
@@ -36,7 +36,7 @@ impl Before<'_> {
         })
     }
 
-    /// One pod of each kind is read, with the `ConfigMap`s that may have a say.
+    /// Reads one pod of each group and the `ConfigMap`s that it references.
     async fn look_at_runtimes(
         &self,
         workload: &WorkloadView,

@@ -17,16 +17,15 @@ use crate::core::room::Shortage;
 use crate::core::runtime;
 use crate::core::startup::preflight::description;
 
-/// Everything that is shown of a plan.
 pub struct PlanView<'a> {
     pub context: Option<&'a str>,
     pub decided: &'a Decided,
     pub facts: &'a Facts,
 }
 
-/// Pods of a table without `-o wide`.
+/// The maximum rows without `-o wide`.
 pub const MOST_ROWS: usize = 40;
-/// Pods named in a sentence.
+/// Pods named in a message.
 const NAMED: usize = 3;
 
 const COLUMNS: &[Column] = &[
@@ -42,7 +41,7 @@ const NAME: usize = 0;
 const CHANGE: usize = 4;
 const NOTE: usize = 6;
 
-/// The plan for people, in lines of at most `columns`.
+/// The plan as text, wrapped to `columns`.
 pub fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { columns });
     head(view, &mut page);
@@ -106,7 +105,7 @@ fn head(view: &PlanView<'_>, page: &mut Page) {
     }
 }
 
-/// `app: requests.cpu 20m → 25m`, a line for each container; several values before are all named.
+/// One line per container, such as `app: requests.cpu 20m → 25m`. All distinct old values are listed.
 pub fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
     let line = |(name, wanted): (&String, &crate::core::resources::Resources)| {
         let values = wanted.present().map(|(key, value)| {
@@ -123,7 +122,7 @@ pub fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
     target.iter().map(line).chain(whole(plan)).collect()
 }
 
-/// What becomes of the values that pods have as a whole, once for all that are alike.
+/// The distinct changes of pod-level resources.
 fn whole(plan: &Plan) -> BTreeSet<String> {
     let changing =
         plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| pod.own.as_deref());
@@ -140,7 +139,7 @@ fn whole(plan: &Plan) -> BTreeSet<String> {
     changing.map(line).collect()
 }
 
-/// What the pods that change have now; what all of them have where none changes.
+/// The current values of the pods that change, or of all pods if none changes.
 fn before(plan: &Plan, container: &str, key: Key) -> BTreeSet<Option<u64>> {
     let of = |pod: &PodPlan| Some(pod.before.get(container)?.get(key));
     let change = plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| of(pod));
@@ -148,7 +147,7 @@ fn before(plan: &Plan, container: &str, key: Key) -> BTreeSet<Option<u64>> {
     if change.is_empty() { plan.pods.iter().filter_map(of).collect() } else { change }
 }
 
-/// Eligible pods come first in a plan; the refused ones of a large workload are told by their sentences alone.
+/// The rows to show and the number omitted. In a large workload, ineligible pods only appear in the notes.
 fn rows(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
     let all = plan.pods.iter().enumerate();
     if wide || plan.pods.len() <= MOST_ROWS {
@@ -197,7 +196,7 @@ fn change(pod: &PodPlan, changes: &ContainerResources) -> String {
     changes.iter().map(one).collect::<Vec<_>>().join("; ")
 }
 
-/// The names of what is to be known, whose sentences stand below the table; with `-o wide` the sentences.
+/// The codes of the pod's notes, or their full messages with `-o wide`.
 fn note(pod: &PodPlan, wide: bool) -> String {
     if wide {
         let all = sentences(pod).into_iter().filter(|(kind, _)| *kind != Kind::Restarts);
@@ -208,7 +207,7 @@ fn note(pod: &PodPlan, wide: bool) -> String {
     codes.join(",")
 }
 
-/// What a sentence is about.
+/// The category of a note.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Kind {
     Refused(&'static str),
@@ -253,7 +252,7 @@ fn sentences(pod: &PodPlan) -> Vec<(Kind, String)> {
     out
 }
 
-/// Every sentence once, with the pods that it is about; then the API server's answers.
+/// Each distinct note with its pods, then the dry run's results and capacity warnings.
 fn notes(view: &PlanView<'_>, page: &mut Page) {
     let mut groups = BTreeMap::<(Kind, String), Vec<&str>>::new();
     for pod in &view.facts.plan.pods {
@@ -289,7 +288,7 @@ fn notes(view: &PlanView<'_>, page: &mut Page) {
     }
 }
 
-/// What stands in the way beyond single pods, and what comes after.
+/// Workload-level errors and warnings.
 fn beyond(view: &PlanView<'_>, page: &mut Page) {
     let safety = view.facts.safety.objections(&view.facts.record, view.decided);
     let neighbours = view.facts.of_neighbours(view.decided).into_iter().chain(safety);
@@ -321,7 +320,7 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     if too_large > 0 {
         doubts.push(format!("{too_large} too large for the node"));
     }
-    // Where some are larger than the node, they are among those without room.
+    // Pods that are too large for their node are also counted in its shortage.
     let deferred = view.facts.shortages().iter().map(Shortage::deferred).sum::<usize>().saturating_sub(too_large);
     if deferred > 0 {
         doubts.push(format!("{deferred} without room now"));
@@ -344,7 +343,7 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     line
 }
 
-/// The whole plan: nothing is grouped or left out.
+/// The complete plan, without grouping or truncation.
 pub fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
     let plan = &view.facts.plan;
     let eligible = plan.eligible().count();

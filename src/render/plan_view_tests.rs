@@ -49,7 +49,7 @@ fn wide_has_every_pod_and_its_sentences() {
 }
 
 #[test]
-fn what_the_server_refuses_is_told_and_made_safe() {
+fn server_rejections_are_shown_and_sanitized() {
     let answer = ResizeAnswer::NamespaceLimit { message: "\x1b[2Jexceeded quota".into() };
     let refused = DryRun { pod: "payments-0".into(), pods: (0..9).collect(), answer };
     let text = view(11, pictures::ONE, std::slice::from_ref(&refused), |view| table(view, false, usize::MAX));

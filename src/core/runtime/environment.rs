@@ -1,5 +1,5 @@
-//! The variables that a container was started with, as the kubelet puts them together: `envFrom` first, then `env` over it, with
-//! `$(NAME)` for those before.
+//! A container's environment as the kubelet builds it: `envFrom`, then `env`, with `$(NAME)` references to earlier
+//! variables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,18 +8,18 @@ use serde_json::Value;
 use super::Hidden;
 use super::settings::VARIABLES;
 
-/// The `ConfigMap`s that were asked for. `None`: it may not be read; one that is missing is not in it.
+/// The data of `ConfigMap`s by name. An unreadable one is `None`, and a missing one has no entry.
 pub type ConfigMaps = BTreeMap<String, Option<BTreeMap<String, String>>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Environment {
     pub values: BTreeMap<String, String>,
-    /// Some of it comes as a whole from where nothing can be read.
+    /// Set if an `envFrom` source cannot be read.
     pub hidden: Option<Hidden>,
 }
 
 impl Environment {
-    /// `limit`: the memory limit that the container was started with, where it is known.
+    /// `limit` is the memory limit at startup, if known.
     pub fn of(container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Self {
         let mut out = Self::default();
         for source in items(&container["envFrom"]) {
@@ -45,7 +45,7 @@ impl Environment {
     }
 }
 
-/// `None`: the container was started without it.
+/// Resolves `valueFrom`. `None` if an optional key is missing.
 fn from_elsewhere(from: &Value, container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Option<String> {
     let hidden = |hidden: Hidden| Some(hidden.mark().to_string());
     let (key, resource) = (&from["configMapKeyRef"], &from["resourceFieldRef"]);
@@ -68,7 +68,7 @@ fn from_elsewhere(from: &Value, container: &Value, maps: &ConfigMaps, limit: Opt
     if from.is_object() { hidden(Hidden::Start) } else { Some(String::new()) }
 }
 
-/// `$(NAME)` for the value of a variable, `$$` for a dollar; what is not known stays as it is.
+/// Expands `$(NAME)` and `$$`. Unknown references are left as they are.
 pub(super) fn expand(template: &str, values: &BTreeMap<String, String>) -> String {
     let mut out = String::new();
     let mut rest = template;
@@ -91,7 +91,8 @@ pub(super) fn expand(template: &str, values: &BTreeMap<String, String>) -> Strin
     out + rest
 }
 
-/// The `ConfigMap`s that may have a say: whole ones, and those of variables that a runtime reads or another text names.
+/// The `ConfigMap`s to read: those in `envFrom`, and those behind variables that a runtime reads or that are
+/// referenced.
 pub fn config_maps(container: &Value) -> BTreeSet<String> {
     let texts = items(&container["env"]).map(|entry| &entry["value"]);
     let texts =

@@ -1,4 +1,4 @@
-//! What a new memory limit means for a runtime that has one of its own.
+//! Comparison of a new memory limit with a runtime's maximum heap.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::core::workload::WorkloadRef;
 #[serde(rename_all = "camelCase")]
 pub struct Found {
     pub container: String,
-    /// So many were started alike.
+    /// The number of pods with the same settings.
     pub pods: usize,
     /// The memory limit now and after the run, in bytes.
     pub before: Option<u64>,
@@ -29,18 +29,18 @@ pub struct Found {
 #[serde(rename_all = "camelCase")]
 pub enum Verdict {
     Fits,
-    /// Less than a quarter of the heap is left for everything else.
+    /// The limit exceeds the heap by less than 25%.
     Tight,
     TooSmall,
     Unknown,
 }
 
-/// A runtime needs memory beside its heap: threads, code, buffers. With less than this it is often killed.
+/// A runtime also needs memory for threads, code and buffers. Below this limit, OOM kills are common.
 const fn enough_for(heap: u64) -> u64 {
     heap.saturating_add(heap / 4)
 }
 
-/// The same in whole Mi, so that a person can name it.
+/// The same, rounded up to a whole Mi.
 fn enough(heap: u64) -> String {
     Key::LimitsMemory.exact(enough_for(heap).div_ceil(1 << 20) << 20)
 }
@@ -70,8 +70,8 @@ impl Found {
         variable.map_or_else(|| (*setting).to_owned(), |variable| format!("{setting} in {variable}"))
     }
 
-    /// Whether the new limit is not to be tried: it is smaller than today's and than the heap, and it is known whose heap that is.
-    /// An environment that many share has settings for runtimes that are not there.
+    /// Whether the limit decreases to below an explicit heap size. Settings for several runtimes only warn, because a
+    /// shared environment does not show which of them runs.
     fn is_refused(&self, all: &[Self]) -> bool {
         let is_other = |other: &Self| {
             let is_known = !matches!(other.heap.most, Most::Unknown(_));
@@ -106,7 +106,7 @@ impl Found {
                 )];
             }
             Most::Bytes(most) | Most::OfLimit(most) => most,
-            // Most environments have something else in their Secrets.
+            // Most Secrets hold no heap settings, so only warn for a decrease.
             Most::Unknown(_)
                 if self.heap.setting == "envFrom" && self.before.is_some_and(|before| before <= *after) =>
             {
@@ -136,7 +136,7 @@ impl Found {
             )
         });
         let grows = self.before.is_some_and(|before| before < *after) && most < *after;
-        // One that starts anew takes its share of the new limit.
+        // A restarted runtime computes its percentage from the new limit.
         let stays = grows && !(self.restarts && matches!(self.heap.most, Most::OfLimit(_)));
         let stays = self.heap.runtime.filter(|_| stays).map(|runtime| {
             let grows = runtime.grows();
@@ -148,7 +148,7 @@ impl Found {
     }
 }
 
-/// Why the new limits are not to be tried.
+/// Errors for limits below the heap.
 pub fn objections(found: &[Found], workload: &WorkloadRef) -> Vec<Objection> {
     let refused = found.iter().filter(|one| one.is_refused(found));
     let mut all = refused.filter_map(|one| one.objection(workload)).collect::<Vec<_>>();
@@ -156,7 +156,7 @@ pub fn objections(found: &[Found], workload: &WorkloadRef) -> Vec<Objection> {
     all
 }
 
-/// What a person should know of them, each sentence once.
+/// The distinct warnings.
 pub fn notes(found: &[Found]) -> Vec<String> {
     found
         .iter()

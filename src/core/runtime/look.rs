@@ -1,4 +1,4 @@
-//! Which pods are to be read for the runtimes in them, and what is found there.
+//! Selection of the pods to read, and detection of their heap settings.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::core::pod::{PodUid, PodView};
 use crate::core::resources::Key;
 use crate::core::workload::WorkloadView;
 
-/// Pods that were started alike, as far as can be told: one is read for all.
+/// Pods that appear to have started with the same settings. One is read for all.
 #[derive(Clone, Copy, Debug)]
 pub struct Kind<'a> {
     pub pod: &'a PodView,
@@ -25,7 +25,7 @@ pub struct Kind<'a> {
     to: &'a Eligible,
 }
 
-/// The pods whose memory limits change.
+/// Groups the pods whose memory limits change.
 pub fn kinds<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<Kind<'a>> {
     let changes = |to: &Eligible| to.changes.values().any(|block| block.get(Key::LimitsMemory).is_some());
     let changing = plan.eligible().filter(|(pod, to)| pod.step.is_some() && changes(to));
@@ -35,7 +35,7 @@ pub fn kinds<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<Kind<'a>> {
         let Some(to) = changing.get(&pod.uid) else { continue };
         let restarted = pod.containers.iter().map(|(_, view)| view.restart_count > 0).collect::<Vec<_>>();
         let before = pod.desired_of(to.changes.keys());
-        // A resize raises the generation: who was resized was started with another limit.
+        // A resize increments the generation, and a resized pod started with another limit.
         let key = (&*to.changes, before, &pod.owner_uid, &pod.template_hash, pod.generation, restarted);
         kinds.entry(key).or_insert(Kind { pod, pods: 0, to }).pods += 1;
     }
@@ -54,7 +54,7 @@ impl Kind<'_> {
     }
 }
 
-/// What the runtimes in such pods were told, and what they are to have.
+/// The heap settings in the group's pods, with the new limits.
 pub fn look(
     kind: &Kind<'_>,
     manifest: &Value,
@@ -66,7 +66,7 @@ pub fn look(
     for (container, after) in kind.containers(manifest) {
         let name = text(&container["name"]);
         let restarts = kind.to.restarts.iter().any(|restarts| restarts == name);
-        // A runtime that starts anew counts from the new limit.
+        // A restarted runtime reads the new limit.
         let limit = if restarts { Some(after) } else { at_start(kind.pod, manifest, container, workload, runs) };
         let environment = Environment::of(container, maps, limit);
         let mut heaps = heaps(&commands(container, &environment.values), limit);

@@ -1,4 +1,4 @@
-//! The limit that a container was started with, and what follows for the new one.
+//! Heap checks against the limit that a container started with.
 
 use insta::assert_snapshot;
 use serde_json::json;
@@ -7,8 +7,8 @@ use super::*;
 use crate::core::runtime::{notes, objections};
 use crate::core::testing::{self, containers};
 
-/// What is said of a pod with 1Gi that was started at 12:00, and is to have another limit.
-fn told(options: &str, template: &str, to: &str, resized: Option<&str>, restarts: bool) -> String {
+/// The errors and warnings for a pod that has a limit of 1Gi and started at 12:00.
+fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, restarts: bool) -> String {
     let mut pod = testing::pod(&[("app", "limits.memory=1Gi,requests.memory=64Mi")]);
     pod.containers.get_mut("app").unwrap().restarts_on.memory = restarts;
     let workload =
@@ -42,10 +42,10 @@ const SHARE: &str = "-XX:MaxRAMPercentage=50";
 
 #[test]
 fn a_size_is_compared_with_the_new_limit() {
-    let with = |to: &str| told("-Xmx512m", "limits.memory=1Gi", to, None, false);
+    let with = |to: &str| messages("-Xmx512m", "limits.memory=1Gi", to, None, false);
     assert_snapshot!(with("limits.memory=500Mi"), @"refused: deployment/api: container app would have limits.memory 500Mi, and the heap of the JVM may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS) [ask for 640Mi or more, or give the runtime less first: it reads that when it starts]");
-    // Better than today's, and still too small.
-    assert_snapshot!(told("-Xmx4g", "limits.memory=1Gi", "limits.memory=2Gi", None, false), @"container app: limits.memory 2Gi is below the heap of the JVM, which may grow to 4Gi (-Xmx in JAVA_TOOL_OPTIONS): with less than 5Gi it may be killed for memory");
+    // An increase that is still too small.
+    assert_snapshot!(messages("-Xmx4g", "limits.memory=1Gi", "limits.memory=2Gi", None, false), @"container app: limits.memory 2Gi is below the heap of the JVM, which may grow to 4Gi (-Xmx in JAVA_TOOL_OPTIONS): with less than 5Gi it may be killed for memory");
     assert_snapshot!(with("limits.memory=512Mi"), @"container app: limits.memory 512Mi leaves little beside the heap of the JVM, which may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS): with less than 640Mi it may be killed for memory");
     assert_snapshot!(with("limits.memory=640Mi"), @"");
     assert_snapshot!(with("limits.memory=2Gi"), @"container app: the JVM read its limit at start and will not use more: the heap ends at 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
@@ -53,22 +53,22 @@ fn a_size_is_compared_with_the_new_limit() {
 }
 
 #[test]
-fn a_share_counts_from_the_limit_at_the_start() {
-    let with = |resized, restarts| told(SHARE, "limits.memory=2Gi", "limits.memory=600Mi", resized, restarts);
+fn a_percentage_uses_the_limit_at_startup() {
+    let with = |resized, restarts| messages(SHARE, "limits.memory=2Gi", "limits.memory=600Mi", resized, restarts);
     // Never resized, or started after it: half of 1Gi.
     assert_snapshot!(with(None, false), @"container app: limits.memory 600Mi leaves little beside the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be killed for memory");
     assert_snapshot!(with(Some("2026-12-01T11:00:00Z"), false), @"container app: limits.memory 600Mi leaves little beside the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be killed for memory");
-    // Resized since: half of what the template gave it.
+    // Resized after it started: half of the template's limit.
     assert_snapshot!(with(Some("2026-12-01T13:00:00Z"), false), @"refused: deployment/api: container app would have limits.memory 600Mi, and the heap of the JVM may grow to 1Gi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS) [ask for 1280Mi or more, or give the runtime less first: it reads that when it starts]");
-    // It starts anew, and takes half of the new limit.
+    // Restarted by the resize: half of the new limit.
     assert_snapshot!(with(None, true), @"");
-    assert_snapshot!(told(SHARE, "limits.memory=1Gi", "limits.memory=2Gi", None, true), @"");
+    assert_snapshot!(messages(SHARE, "limits.memory=1Gi", "limits.memory=2Gi", None, true), @"");
 }
 
 #[test]
-fn a_limit_that_nobody_knows_any_more_is_said() {
+fn an_unknown_startup_limit_is_reported() {
     let resized = Some("2026-12-01T13:00:00Z");
-    assert_snapshot!(told(SHARE, "", "limits.memory=600Mi", resized, false), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on what the container was started with, which is not known: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
+    assert_snapshot!(messages(SHARE, "", "limits.memory=600Mi", resized, false), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on what the container was started with, which is not known: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
 }
 
 #[test]

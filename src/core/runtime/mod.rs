@@ -1,5 +1,5 @@
-//! Runtimes that have a memory limit of their own: what they were told when their process started, and what a new memory limit
-//! of the container means for it. Only figures leave this folder: an environment may hold what nobody else is to see.
+//! Memory consumers that ignore a resize: runtime heaps and memory-backed volumes. Only numbers leave this module,
+//! because an environment may hold secrets.
 
 mod commands;
 mod environment;
@@ -38,7 +38,7 @@ impl fmt::Display for Runtime {
 }
 
 impl Runtime {
-    /// What its setting is a limit of.
+    /// What its setting limits.
     const fn grows(self) -> &'static str {
         match self {
             Self::Jvm | Self::Node => "the heap",
@@ -47,15 +47,15 @@ impl Runtime {
     }
 }
 
-/// What a runtime was told.
+/// A runtime's heap setting.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Heap {
-    /// `None`: some runtime, if there is one.
+    /// `None` if the runtime is unknown, or there may be none.
     pub runtime: Option<Runtime>,
-    /// The option that says so, or the variable: `-Xmx`.
+    /// The option or variable, such as `-Xmx`.
     pub setting: &'static str,
-    /// The variable that the option stands in; `None`: the command line.
+    /// The variable that holds the option; `None` for the command line.
     pub variable: Option<&'static str>,
     pub most: Most,
     /// Options that could not be resolved may override the setting.
@@ -70,12 +70,12 @@ impl Heap {
     }
 }
 
-/// How far the heap may grow.
+/// The maximum heap size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Most {
     Bytes(u64),
-    /// A share of the memory limit at the container's start, in bytes.
+    /// A percentage of the memory limit at startup, in bytes.
     OfLimit(u64),
     Unknown(Hidden),
 }
@@ -89,15 +89,15 @@ impl Most {
     }
 }
 
-/// Where a value comes from that is not known.
+/// The source of an unknown value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Hidden {
     /// Never read.
     Secret,
-    /// There is no right to read it, or it is gone.
+    /// Forbidden or deleted.
     ConfigMap,
-    /// A field of the pod, or the memory limit that the container was started with.
+    /// A pod field, or the memory limit at startup.
     Start,
     /// A command, variable or options file that cannot be parsed or resolved.
     Unparsed,
@@ -106,7 +106,7 @@ pub enum Hidden {
 impl Hidden {
     const ALL: [Self; 4] = [Self::Secret, Self::ConfigMap, Self::Start, Self::Unparsed];
 
-    /// Stands in a text for what is not known. No environment has these characters.
+    /// A control character that stands for the unknown value in a string.
     const fn mark(self) -> char {
         match self {
             Self::Secret => '\u{1}',
@@ -116,7 +116,7 @@ impl Hidden {
         }
     }
 
-    /// What is not known in a text.
+    /// The source of an unknown value in `text`, if it has one.
     fn within(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|hidden| text.contains(hidden.mark()))
     }

@@ -1,4 +1,4 @@
-//! Settings as people write them, and which of them wins.
+//! Common ways to write heap settings, and their precedence.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::core::quantity::Bytes;
 
 const GIB: u64 = 1 << 30;
 
-/// What is found in a container that was started with 1Gi.
+/// The heap settings of a container that started with 1Gi.
 fn found(container: &Value) -> String {
     let text = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     let maps = ConfigMaps::from([
@@ -19,7 +19,7 @@ fn found(container: &Value) -> String {
     ]);
     let environment = Environment::of(container, &maps, Some(GIB));
     let commands = commands(container, &environment.values);
-    let told = heaps(&commands, Some(GIB)).into_iter().map(|heap| {
+    let heaps = heaps(&commands, Some(GIB)).into_iter().map(|heap| {
         let most = match heap.most {
             Most::Bytes(most) => Bytes::new(most).to_string(),
             Most::OfLimit(most) => format!("{} of the limit", Bytes::new(most)),
@@ -29,7 +29,7 @@ fn found(container: &Value) -> String {
         let setting = if heap.is_default() { "default" } else { heap.setting };
         format!("{setting}{}: {most}{doubt}", heap.variable.map(|name| format!(" in {name}")).unwrap_or_default())
     });
-    told.collect::<Vec<_>>().join(", ")
+    heaps.collect::<Vec<_>>().join(", ")
 }
 
 fn with(variables: &[(&str, &str)], command: &[&str]) -> String {
@@ -52,7 +52,7 @@ fn sizes_of_the_jvm(#[case] options: &str, #[case] want: &str) {
 #[case::share("-XX:MaxRAMPercentage=75.0", "-XX:MaxRAMPercentage: 768Mi of the limit")]
 #[case::half_percents("-XX:MaxRAMPercentage=12.5", "-XX:MaxRAMPercentage: 128Mi of the limit")]
 #[case::a_size_wins_over_a_share("-Xmx512m -XX:MaxRAMPercentage=75", "-Xmx: 512Mi")]
-#[case::less_memory_is_told("-XX:MaxRAM=512m -XX:MaxRAMPercentage=50", "-XX:MaxRAMPercentage: 256Mi")]
+#[case::max_ram_below_the_limit("-XX:MaxRAM=512m -XX:MaxRAMPercentage=50", "-XX:MaxRAMPercentage: 256Mi")]
 #[case::with_little_memory_another_share_counts(
     "-XX:MaxRAM=128m -XX:MaxRAMPercentage=90",
     "-XX:MaxRAMPercentage: 64Mi"
@@ -70,7 +70,7 @@ fn sizes_of_the_jvm(#[case] options: &str, #[case] want: &str) {
 #[case::before_an_argfile("-Xmx2g @options", "-Xmx: 2Gi or more")]
 #[case::only_an_argfile("@options", "an option: Unparsed")]
 #[case::not_a_size("-Xmxlots", "-Xmx: Unparsed")]
-fn shares_of_the_jvm(#[case] options: &str, #[case] want: &str) {
+fn jvm_heap_options(#[case] options: &str, #[case] want: &str) {
     let command = [&["java"], &*options.split(' ').collect::<Vec<_>>(), &["-jar", "app.jar"]].concat();
     assert_eq!(with(&[], &command), want);
 }
@@ -149,17 +149,16 @@ proptest::proptest! {
 #[rstest]
 #[case::java("java", "-Xmx in JAVA_TOOL_OPTIONS: 1Gi")]
 #[case::node("node", "--max-old-space-size in NODE_OPTIONS: 512Mi")]
-#[case::nobody_knows(
+#[case::unknown_program(
     "/start",
     "-Xmx in JAVA_TOOL_OPTIONS: 1Gi, --max-old-space-size in NODE_OPTIONS: 512Mi, GOMEMLIMIT: 1Gi"
 )]
-fn an_environment_that_all_share(#[case] program: &str, #[case] want: &str) {
+fn a_shared_environment(#[case] program: &str, #[case] want: &str) {
     let shared =
         [("JAVA_TOOL_OPTIONS", "-Xmx1g"), ("NODE_OPTIONS", "--max-old-space-size=512"), ("GOMEMLIMIT", "1GiB")];
     assert_eq!(with(&shared, &[program, "main"]), want);
 }
 
-/// As the kubelet puts them together.
 #[rstest]
 #[case::a_reference(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$(MB)m"]}), "-Xmx: 512Mi")]
 #[case::one_that_comes_later(
@@ -215,7 +214,7 @@ fn where_a_setting_comes_from(#[case] container: Value, #[case] want: &str) {
 }
 
 #[test]
-fn only_maps_with_a_say_are_read() {
+fn only_relevant_config_maps_are_read() {
     let key =
         |name: &str, map: &str| json!({"name": name, "valueFrom": {"configMapKeyRef": {"name": map, "key": "k"}}});
     let container = json!({

@@ -1,4 +1,5 @@
-//! The startup check (`--verify-startup`): can a new pod start with the values? An in-place resize only tests a warm process.
+//! The startup check (`--verify-startup`), which tests that a new pod can start with the values. A resize only tests a
+//! warm process.
 //!
 //! This module has the recorded state and the rules. `rollout/startup/` runs the check as part of a rollout.
 

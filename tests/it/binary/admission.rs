@@ -1,4 +1,4 @@
-//! Admission plugins that do not let the product's objects in: their own words at once, and nothing is tried again.
+//! Admission rejections of kapr's writes: the message is shown immediately, and the write is not retried.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ const POLICY: &str = "configmaps \"kapr-deployment-web\" is forbidden: Validatin
 const QUOTA: &str = "configmaps \"kapr-deployment-web\" is forbidden: exceeded quota: q, requested: count/configmaps=1, used: count/configmaps=20, limited: count/configmaps=20";
 const SILENT: &str = "Internal error occurred: failed calling webhook \"team.example.com\": failed to call webhook: the server is currently unable to handle the request";
 
-/// As Kubernetes 1.37 writes it: a webhook's refusal has no reason.
+/// The Status of Kubernetes 1.37, where a webhook's rejection has no reason.
 fn failure(code: u16, reason: &str, message: &str) -> Failure {
     Failure { details: json!({"name": "kapr-deployment-web"}), ..Failure::new(code, reason, message) }
 }
 
-/// Refuses writes to paths that end like this.
+/// Rejects writes to paths with this suffix.
 fn refuse(cluster: &Cluster, end: &'static str, failure: Failure) {
     cluster.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
         let is_meant = phase == Phase::Before && seen.method != "GET" && seen.path.ends_with(end);
@@ -33,7 +33,7 @@ fn writes(cluster: &Cluster, end: &str) -> usize {
 
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
-async fn who_refuses_the_record_or_the_lease_is_heard(#[values("/configmaps", "/leases")] end: &'static str) {
+async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/leases")] end: &'static str) {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     for (code, reason, words) in [
@@ -62,7 +62,7 @@ async fn who_refuses_the_record_or_the_lease_is_heard(#[values("/configmaps", "/
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_refuses_a_resize_is_heard_before_anything_is_changed() {
+async fn a_rejected_resize_fails_preflight() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     for code in [400, 403, 409, 429, 500] {
@@ -75,10 +75,10 @@ async fn who_refuses_a_resize_is_heard_before_anything_is_changed() {
     cluster.is_untouched();
 }
 
-/// With 429 a webhook asks to come again, as one does that moves a virtual machine first.
+/// A webhook returns 429 to request a retry, for example while it migrates a virtual machine.
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
-async fn who_refuses_an_eviction_is_heard(#[values("api", "drive")] mode: &str) {
+async fn a_rejected_eviction_shows_the_message(#[values("api", "drive")] mode: &str) {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let pod = format!("pod/{}", cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap());
@@ -99,7 +99,7 @@ async fn who_refuses_an_eviction_is_heard(#[values("api", "drive")] mode: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_comes_again_when_the_server_has_too_many_requests() {
+async fn a_dry_run_is_retried_after_429() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let refusal = std::sync::Mutex::new(Some(failure(429, "TooManyRequests", "Too many requests")));

@@ -1,4 +1,4 @@
-//! Others that act on the resources of the same pods, on the embedded cluster: what is left to them, and what is said of them.
+//! Interaction with autoscalers and scheduler preemption, against the sandbox.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::process::{Cluster, Desk};
 
-/// Scales `web` at 80% of its CPU; 5 pods use just that.
+/// Scales `web` at 80% CPU utilization, with 5 pods exactly at that target.
 async fn scale(cluster: &Cluster, metric: &str, owner: &str) {
     let hpa = format!(
         "{{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {{name: keda-hpa-web, namespace: shop{owner}}}, \
@@ -36,7 +36,7 @@ fn advice(values: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tool_leaves_to_an_autoscaler_what_it_measures() {
+async fn recommender_output_excludes_autoscaled_requests() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     scale(&cluster, OF_PODS, BY_KEDA).await;
@@ -64,7 +64,7 @@ async fn a_tool_leaves_to_an_autoscaler_what_it_measures() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_names_a_value_is_told_where_the_target_of_the_autoscaler_moves() {
+async fn an_explicit_value_warns_about_the_hpa_target() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     scale(&cluster, OF_PODS, "").await;
@@ -84,7 +84,7 @@ async fn who_names_a_value_is_told_where_the_target_of_the_autoscaler_moves() {
             "percent": 80, "before": 80, "after": 200, "pods": [5, 2], "message": message,
         }])
     );
-    // It looks at another container only.
+    // The metric is for another container.
     scale(&cluster, OF_ANOTHER, "").await;
     assert_eq!(concerns(), json!([]));
     cluster.is_untouched();
@@ -102,9 +102,9 @@ metadata: {name: spare, namespace: shop}
 spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 1500m}}}]}
 ---";
 
-/// 300m and 1500m are asked for of 2 CPU; with 600m the scheduler ends the other pod.
+/// Pods request 300m and 1500m of 2 CPUs. At 600m, the scheduler preempts the other pod.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_had_to_leave_is_in_the_result_and_in_the_report() {
+async fn preempted_pods_are_in_the_result_and_the_report() {
     let desk = Desk::new();
     let nodes = vec![NodeConfig::new("only", "2", "64Gi")];
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
@@ -129,14 +129,14 @@ async fn who_had_to_leave_is_in_the_result_and_in_the_report() {
     assert_eq!(json("report")["workloads"][0]["preempted"], json!(["shop/spare"]));
     let page = desk.run(&["report", "deploy/web", "-n", "shop", "-o", "markdown"]);
     assert!(page.stdout.contains("Preemption") && page.stdout.contains("shop/spare"), "{}", page.stdout);
-    // Nobody leaves for the way back.
+    // The rollback preempts nothing.
     let back = desk.run(&["rollback", "deploy/web", "-n", "shop", "--yes", "-o", "json"]);
     assert_eq!(back.code, Some(0), "{back:?}");
 }
 
-/// Of a node that Karpenter has made, and of a cluster autoscaler that writes its status.
+/// Detects Karpenter from a node label, and the cluster autoscaler from its status ConfigMap.
 #[tokio::test(flavor = "multi_thread")]
-async fn values_that_are_lost_when_a_pod_moves_are_told_once() {
+async fn a_node_autoscaler_is_reported_once() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let notes = |flags: &[&str]| {

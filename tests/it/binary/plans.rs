@@ -1,4 +1,4 @@
-//! What `plan` and the question say before anything is changed, on the embedded cluster.
+//! The output of `plan` and the confirmation prompt, against the sandbox.
 
 use super::process::{Cluster, Desk};
 
@@ -51,7 +51,7 @@ async fn one_container_needs_no_name() {
     let cluster = Cluster::with(&desk, |manifest| manifest.replace("      containers:\n", init)).await;
     let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     assert!(planned.stdout.contains("change     app: requests.cpu 100m → 150m\n"), "{}", planned.stdout);
-    // No cluster is asked: nobody knows the container.
+    // `revision` does not contact a cluster, so it cannot infer the container.
     let revision = desk.run(&["revision", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     revision.refused(2, &["names no container", "--set app=requests.cpu=150m"]);
     cluster.is_untouched();

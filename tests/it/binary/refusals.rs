@@ -1,5 +1,4 @@
-//! Others who have a say in what the pods of a workload have, on the embedded cluster: what `plan` shows, and what `rollout`
-//! refuses.
+//! Preflight checks for runtime heaps and operator-owned workloads, against the sandbox.
 
 use kapr::sandbox::Denied;
 use serde_json::{Value, json};
@@ -47,7 +46,7 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_runtime_does_not_use_what_it_did_not_see_at_its_start() {
+async fn a_raised_limit_does_not_grow_the_heap() {
     let desk = Desk::new();
     let cluster = started_with(&desk, "        args: [\"--max-old-space-size=64\"]\n").await;
     let planned = run(&desk, "plan", "256Mi", &["-o", "json"]);
@@ -66,7 +65,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
     let map = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: shop}\ndata: {GOMEMLIMIT: 100MiB}\n";
     let cluster = Cluster::with(&desk, |manifest| {
         let manifest = manifest.replace(IMAGE, &format!("{IMAGE}{env}"));
-        // It has to be there when the pods start.
+        // The ConfigMap must exist before the pods start.
         manifest.replacen("---\n", &format!("{map}---\n"), 1)
     });
     let cluster = cluster.await;
@@ -77,7 +76,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
                 fits limits.memory 126Mi";
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     assert_eq!(plan["notes"], json!([want, kapr::core::startup::preflight::NOT_TESTED]));
-    // Who may not read them still gets a plan.
+    // `plan` works without permission to read ConfigMaps.
     cluster.sandbox.deny(vec![Denied::new("get", "", "configmaps", "")]);
     let planned = run(&desk, "plan", "126Mi", &[]);
     assert!(
@@ -95,7 +94,7 @@ fn owned_by(version: &str, kind: &str) -> impl Fn(&str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_operator_writes_is_changed_there() {
+async fn an_operator_owned_workload_is_refused() {
     let desk = Desk::new();
     let cluster = Cluster::with(&desk, owned_by("postgresql.cnpg.io/v1", "Pooler")).await;
     let run = |args: &[&str]| desk.run(&[args, &["-n", "shop"]].concat());
@@ -107,13 +106,13 @@ async fn what_an_operator_writes_is_changed_there() {
     assert!(planned.stdout.contains("stops      deployment/web belongs to Pooler hello"), "{}", planned.stdout);
     let plan: Value = serde_json::from_str(&run(&["plan", "deploy/web", set, "-o", "json"]).stdout).unwrap();
     assert_eq!(plan["owner"]["writes"]["by"], "CloudNativePG");
-    // The pods of this one have no workload that kapr knows.
+    // kapr does not support this kind.
     run(&["rollout", "cloneset/shop", set]).refused(7, &["OpenKruise writes the resources of its pods"]);
     cluster.is_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_owner_that_nobody_knows_is_told() {
+async fn an_unknown_owner_is_a_warning() {
     let desk = Desk::new();
     let cluster = Cluster::with(&desk, owned_by("example.com/v1", "Widget")).await;
     let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--exit-code"]);

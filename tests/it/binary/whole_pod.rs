@@ -1,16 +1,16 @@
-//! Pods with requests and limits of their own (`spec.resources`), on the embedded cluster.
+//! Pod-level resources (`spec.resources`), against the sandbox.
 
 use serde_json::{Value, json};
 
 use super::process::{Cluster, Desk};
 
-/// The template names what its pods have as a whole.
+/// A cluster whose template has these pod-level resources.
 async fn cluster(desk: &Desk, own: &str) -> Cluster {
     let own = format!("      resources: {own}\n      containers:\n");
     Cluster::with(desk, |manifest| manifest.replace("      containers:\n", &own)).await
 }
 
-/// What each pod asks for as a whole, and has.
+/// Each pod's pod-level resources in its spec and status.
 fn own(cluster: &Cluster) -> Vec<[Value; 2]> {
     let view = cluster.sandbox.view();
     let own = |pod: &Value| [pod["spec"]["resources"].clone(), pod["status"]["resources"].clone()];
@@ -18,7 +18,7 @@ fn own(cluster: &Cluster) -> Vec<[Value; 2]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_made_of_the_containers_goes_with_them_and_comes_back() {
+async fn defaulted_values_follow_a_resize_and_its_rollback() {
     let desk = Desk::new();
     let cluster = cluster(&desk, "{limits: {memory: 256Mi}}").await;
     let run = |args: &[&str]| desk.run(&[args, &["deploy/web", "-n", "shop"]].concat());
@@ -44,7 +44,7 @@ async fn what_was_made_of_the_containers_goes_with_them_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_template_names_stays_and_has_to_hold_the_change() {
+async fn template_values_are_kept_and_bound_the_resize() {
     let desk = Desk::new();
     let cluster = cluster(&desk, "{requests: {cpu: 200m}, limits: {memory: 256Mi}}").await;
     let rollout = |set: &str| {

@@ -1,4 +1,4 @@
-//! What is known before a run, where only a real cluster shows that it is true.
+//! Preflight predictions, verified against a real cluster.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -7,8 +7,8 @@ use super::Version::{self, V1_37, V1_38};
 use super::manifest::{CPU, container, deployment, script, workload};
 use super::{Place, wait_for};
 
-/// Pods whose container asks for these resources.
-fn asking(name: &str, replicas: usize, resources: Value) -> Value {
+/// A Deployment whose container has these resources.
+fn with_resources(name: &str, replicas: usize, resources: Value) -> Value {
     let mut app = container("app");
     app["resources"] = resources;
     workload("Deployment", name, replicas, vec![app])
@@ -22,10 +22,10 @@ fn assert_untouched(place: &Place, name: &str) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn fractions_of_a_byte_are_refused_and_whole_ones_are_taken(#[values(V1_38)] version: Version) {
+fn fractional_bytes_are_refused_until_rounded(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "fractions");
     let resources = json!({"requests": {"cpu": CPU, "memory": "33554432250m"}, "limits": {"memory": "67108864500m"}});
-    place.start(&asking("web", 2, resources), 2);
+    place.start(&with_resources("web", 2, resources), 2);
     let refused = place.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
     let whole = "app=requests.memory=33554433,limits.memory=67108865";
     assert!(refused.stderr.contains(&format!("no resize ends: name {whole} too")), "{}", refused.stderr);
@@ -39,7 +39,7 @@ fn fractions_of_a_byte_are_refused_and_whole_ones_are_taken(#[values(V1_38)] ver
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_quota_is_asked_about_all_pods(#[values(V1_38)] version: Version) {
+fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "quota");
     place.apply(&json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "team"},
@@ -57,7 +57,7 @@ fn a_quota_is_asked_about_all_pods(#[values(V1_38)] version: Version) {
     assert_untouched(&place, "web");
 }
 
-/// Raises every request below 50m, for the pods of one namespace.
+/// A policy that sets the CPU request to 50m in every resize in this namespace.
 fn floor(place: &Place) -> String {
     let name = &place.namespace;
     format!(
@@ -111,7 +111,7 @@ fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "loop");
     let app = script("app", r#"[ "$(hostname)" = web-2 ] && exit 1; exec sleep 100000"#);
     place.apply(&workload("StatefulSet", "web", 3, vec![app]));
-    // After its third restart it stays down for 40 s, so that it does not run for a moment just when the run begins.
+    // After its third restart it backs off for 40 s, so it cannot be briefly running when the run starts.
     wait_for("two ready pods and one in a crash loop", || {
         let pods = place.pods("web");
         let crashes = |pod: &super::Pod| {
@@ -125,10 +125,10 @@ fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
     assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
 }
 
-/// The scheduler of 1.38 makes room for a resize: first without those that a budget guards, then whatever it says.
+/// The 1.38 scheduler preempts pods without a PodDisruptionBudget first, and then ignores the budget.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn who_would_leave_for_a_larger_pod_is_told_and_true(#[values(V1_38)] version: Version) {
+fn predicted_victims_match_the_scheduler(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "preempt");
     let class = &place.namespace;
     place.apply(&json!({
@@ -139,8 +139,8 @@ fn who_would_leave_for_a_larger_pod_is_told_and_true(#[values(V1_38)] version: V
         "spec": {"maxUnavailable": 0, "selector": {"matchLabels": {"app": "guarded"}}},
     }));
     let large = || json!({"requests": {"cpu": "700m"}});
-    let others = ["guarded", "spare"].map(|name| place.start(&asking(name, 1, large()), 1).remove(0));
-    let mut web = asking("web", 1, json!({"requests": {"cpu": "150m"}}));
+    let others = ["guarded", "spare"].map(|name| place.start(&with_resources(name, 1, large()), 1).remove(0));
+    let mut web = with_resources("web", 1, json!({"requests": {"cpu": "150m"}}));
     web["spec"]["template"]["spec"]["priorityClassName"] = json!(class);
     place.start(&web, 1);
 

@@ -1,4 +1,4 @@
-//! Others who have a say in what the pods of a workload have, as a real cluster tells of them.
+//! Preflight checks for runtime heaps and operator-owned workloads, on a real cluster.
 
 use rstest::rstest;
 use serde_json::json;
@@ -7,10 +7,10 @@ use super::Version::{self, V1_38};
 use super::manifest::{container, deployment, workload};
 use super::{Place, wait_for};
 
-/// Only the real `managedFields` and start times show with what limit a container was started.
+/// The limit at startup is derived from real `managedFields` and start times.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_share_counts_from_the_limit_at_the_start(#[values(V1_38)] version: Version) {
+fn a_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "heap");
     place.apply(&json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "jvm"},

@@ -1,4 +1,4 @@
-//! What is refused: by the node, by the rules of in-place resize, by the rights of the user.
+//! Resizes that the node, validation, admission or RBAC rejects.
 
 use kapr::core::rollout::cause::Cause;
 use kapr::core::rollout::outcome::Ending;
@@ -19,7 +19,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
     place.start(&deployment("web", 3), 3);
     let ran = place.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
 
-    // 1.37 refuses the patch, 1.34 lets the kubelet say it: the same verdict.
+    // 1.37 rejects the patch and 1.34 reports it through the kubelet, with the same result.
     let said = ran.said("Infeasible").pop().unwrap();
     assert!(said.to_lowercase().contains("node didn't have enough"), "{said}");
     let result = ran.result();
@@ -32,17 +32,17 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
     assert!(matches!(record.denial(&revision).unwrap().cause, Cause::Infeasible { .. }));
     assert_eq!(run.intents.len(), 1, "the first step found it out");
 
-    // Sticky: refused with the evidence, and nothing is tried.
+    // The denial persists: a retry is refused with the original evidence.
     let again = place.rollout("web", HUGE, &[]).expect(7);
-    // Its numbers are those of people there.
+    // The quantities are formatted for reading.
     for evidence in ["denied", "infeasible", "500 wanted", &revision.to_string(), "kubectl kapr allow"] {
         assert!(again.stderr.to_lowercase().contains(evidence), "no {evidence:?} in {}", again.stderr);
     }
-    // Allowed again, it is tried again.
+    // After `allow`, the revision runs again.
     place.kapr(&["allow", "deploy/web", revision.short()]).expect(0);
     place.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
     place.assert_all_at("web", "requests.cpu", CPU);
-    // Another revision of the same workload is not concerned.
+    // Other revisions are not affected.
     place.rollout("web", "app=requests.cpu=25m", &["--steps=100%"]).expect(0);
 }
 
@@ -57,7 +57,7 @@ fn infeasible_after_a_good_step_brings_every_pod_back(#[values(V1_38)] version: 
     running.end().expect(130);
     assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
 
-    // A new revision supersedes it; it fails, and the baselines are those from before both.
+    // A new revision supersedes the run and fails. Pods return to their values from before both runs.
     let ran = place.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
     assert_eq!(ran.result()["cause"]["reason"], "Infeasible");
     place.assert_all_at("web", "requests.cpu", CPU);
@@ -77,7 +77,7 @@ fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
     place.rollout("web", "app=limits.cpu=100m", &["--allow-one-way", "--steps=100%"]).expect(0);
     place.assert_all_at("web", "limits.cpu", "100m");
 
-    // It cannot be taken away again: the rollback says so and names the pods.
+    // A limit cannot be removed, so the rollback reports that and names the pods.
     let undone = place.kapr(&["rollback", "deploy/web", "--yes", "-o=json"]).expect(4);
     assert_eq!(undone.said("NotRestored").len(), 2);
     assert!(undone.said("NotRestored")[0].contains("cannot be removed in place"), "{:?}", undone.said("NotRestored"));
@@ -85,7 +85,7 @@ fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn an_edge_of_quality_of_service_is_refused(#[values(V1_38)] version: Version) {
+fn a_qos_class_change_is_refused(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "qos");
     place.start(&deployment("web", 1), 1);
     let set = format!("app=limits.cpu={CPU},limits.memory={MEMORY}");
@@ -95,7 +95,7 @@ fn an_edge_of_quality_of_service_is_refused(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_limit_range_is_asked_before_anything_is_changed(#[values(V1_38)] version: Version) {
+fn a_limit_range_fails_preflight(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "ranges");
     place.start(&deployment("web", 2), 2);
     place.apply(&json!({
@@ -109,10 +109,10 @@ fn a_limit_range_is_asked_before_anything_is_changed(#[values(V1_38)] version: V
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn what_admission_would_add_is_refused(#[values(V1_38)] version: Version) {
+fn a_limit_added_by_admission_is_refused(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "defaults");
     place.start(&deployment("web", 2), 2);
-    // Later than the pods: they have no limit on CPU, and every resize from now on would give them one.
+    // The pods predate the LimitRange, so any resize would add its default CPU limit.
     place.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "default"},
         "spec": {"limits": [{"type": "Container", "default": {"cpu": "200m"}}]},
@@ -131,7 +131,7 @@ fn the_role_edit_alone_lacks_the_resize(#[values(V1_38)] version: Version) {
     let refused = place.rollout("web", "app=requests.cpu=25m", &["--as=eve"]).expect(7);
     assert!(refused.stderr.contains("patch pods/resize"), "{}", refused.stderr);
 
-    // The YAML that it prints is enough.
+    // The printed manifest is sufficient.
     let yaml = refused.stderr.split_once("grant it with:\n").unwrap().1;
     place.try_kubectl(&["apply", "-f", "-"], yaml).unwrap();
     super::wait_for("the right", || {

@@ -1,4 +1,4 @@
-//! Room on the node, now and later. These tests use up the node: one at a time.
+//! Node capacity. These tests fill the node, so they run one at a time.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use super::Version::{self, V1_34, V1_38};
 use super::manifest::{CPU, container, deployment, script, workload};
 use super::{Place, Running, wait_for};
 
-/// A pod that takes so much of the node's two CPUs.
+/// A pod that requests this much of the node's two CPUs.
 fn blocker(cpu: &str) -> Value {
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!(cpu);
@@ -24,7 +24,7 @@ fn wait_deferred(running: &mut Running) -> String {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn deferred_goes_on_when_another_pod_makes_room(#[values(V1_38, V1_34)] version: Version) {
+fn deferred_continues_when_capacity_is_freed(#[values(V1_38, V1_34)] version: Version) {
     let place = Place::alone(version, "room");
     place.start(&deployment("web", 1), 1);
     place.start(&blocker("1200m"), 1);
@@ -61,7 +61,7 @@ fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version
 fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_34)] version: Version) {
     let place = Place::alone(version, "skip");
     place.start(&deployment("web", 2), 2);
-    // Room for one of two, whatever else is at work on the node.
+    // Leaves capacity for exactly one of the two resizes.
     place.start(&blocker("650m"), 1);
     let flags = ["--steps=100%", "--deferred-timeout=3s", "--on-deferred=skip"];
     let ran = place.rollout("web", "app=requests.cpu=700m", &flags).expect(8);
@@ -75,7 +75,7 @@ fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_34)] version: Versio
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_rollback_without_room_leaves_nothing_asked_for(#[values(V1_38, V1_34)] version: Version) {
+fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] version: Version) {
     let place = Place::alone(version, "back");
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!("700m");
@@ -89,18 +89,18 @@ fn a_rollback_without_room_leaves_nothing_asked_for(#[values(V1_38, V1_34)] vers
     let undone = place.kapr(&["rollback", "deploy/web", "--yes"]).expect(4);
     assert!(undone.stderr.contains("node localhost has room for none of 2 pods"), "{}", undone.stderr);
     assert!(place.pods("web").iter().all(|pod| undone.stderr.contains(&pod.name)), "{}", undone.stderr);
-    // A value that is asked for and not given would keep every new pod out.
+    // A pending resize would block new pods from the node.
     place.assert_all_at("web", "requests.cpu", "25m");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_memory_limit_below_what_is_used_fails_with_the_kubelets_words(#[values(V1_38, V1_34)] version: Version) {
+fn a_memory_limit_below_usage_fails_with_the_kubelets_message(#[values(V1_38, V1_34)] version: Version) {
     let place = Place::alone(version, "memory");
     let mut app = script("app", "dd if=/dev/zero of=/dev/shm/held bs=1M count=40 2>/dev/null; exec sleep 100000");
     app["resources"]["limits"] = json!({"memory": "96Mi"});
     place.start(&workload("Deployment", "web", 3, vec![app]), 3);
-    // Known to the kubelet only after its next look at the statistics.
+    // The kubelet only sees the usage after its next stats collection.
     wait_for("40 MiB held", || {
         let pods = place.pods("web");
         pods.iter()

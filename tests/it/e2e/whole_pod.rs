@@ -1,4 +1,4 @@
-//! Pods with requests and limits of their own (`spec.resources`).
+//! Pod-level resources (`spec.resources`).
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -7,16 +7,16 @@ use super::Place;
 use super::Version::{self, V1_34, V1_37, V1_38};
 use super::manifest::{CPU, MEMORY, container, workload};
 
-/// Two pods of two containers, whose template names these values for the whole pod.
+/// Starts two pods of two containers, with these pod-level resources.
 fn start(place: &Place, own: Value) {
     let mut web = workload("Deployment", "web", 2, vec![container("app"), container("log")]);
     web["spec"]["template"]["spec"]["resources"] = own;
     place.start(&web, 2);
 }
 
-/// Every pod asks for this as a whole, and has it.
+/// Every pod has these pod-level resources in its spec and status.
 #[track_caller]
-fn assert_own(place: &Place, want: &Value) {
+fn assert_pod_level(place: &Place, want: &Value) {
     for pod in place.pods("web") {
         let (asks, has) = (&pod.json["spec"]["resources"], &pod.json["status"]["resources"]);
         assert_eq!((asks, has), (want, want), "{}", pod.name);
@@ -25,24 +25,24 @@ fn assert_own(place: &Place, want: &Value) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_resize_brings_the_pods_own_requests_along_and_back(#[values(V1_37, V1_38)] version: Version) {
+fn defaulted_values_follow_a_resize_and_its_rollback(#[values(V1_37, V1_38)] version: Version) {
     let place = Place::open(version, "own");
     start(&place, json!({"limits": {"memory": "64Mi"}}));
     let with = |cpu: &str| json!({"requests": {"cpu": cpu, "memory": "32Mi"}, "limits": {"memory": "64Mi"}});
-    assert_own(&place, &with("40m"));
+    assert_pod_level(&place, &with("40m"));
     for (cpu, together) in [("30m", "50m"), ("10m", "30m")] {
         place.rollout("web", &format!("app=requests.cpu={cpu}"), &["--steps=1,100%"]).expect(0);
         place.assert_all_at("web", "requests.cpu", cpu);
-        assert_own(&place, &with(together));
+        assert_pod_level(&place, &with(together));
         place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
         place.assert_all_at("web", "requests.cpu", CPU);
-        assert_own(&place, &with("40m"));
+        assert_pod_level(&place, &with("40m"));
     }
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn what_the_pod_as_a_whole_cannot_hold_is_refused(#[values(V1_37, V1_38)] version: Version) {
+fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Version) {
     let place = Place::open(version, "hold");
     let own = json!({"requests": {"cpu": "50m", "memory": "40Mi"}, "limits": {"cpu": "100m", "memory": "64Mi"}});
     start(&place, own.clone());
@@ -55,13 +55,13 @@ fn what_the_pod_as_a_whole_cannot_hold_is_refused(#[values(V1_37, V1_38)] versio
         assert!(refused.stderr.contains(said), "{}", refused.stderr);
     }
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
-    // To the last millicore that it holds.
+    // Exactly at the pod-level request.
     place.rollout("web", "app=requests.cpu=30m", &["--steps=100%"]).expect(0);
     place.assert_all_at("web", "requests.cpu", "30m");
     place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
     place.assert_all_at("web", "requests.cpu", CPU);
     place.assert_all_at("web", "requests.memory", MEMORY);
-    assert_own(&place, &own);
+    assert_pod_level(&place, &own);
 }
 
 #[rstest]

@@ -1,4 +1,4 @@
-//! Others change the resources of the same pods while a run is at work, or were about to.
+//! Runs alongside startup CPU boosts and scheduler preemption.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use serde_json::json;
 
 use super::stage::{NAMESPACE, Stage, WEB, Wish, policy};
 
-/// Pods that are born with 500m of CPU instead of 100m, until they have started.
+/// Pods that are created with a CPU request of 500m instead of 100m, until they have started.
 fn boosted() -> String {
     let note =
         r#"metadata: {labels: {app: web}, annotations: {vpaCpuStartupBoost/app: '{"requests":{"cpu":"100m"}}'}}"#;
     WEB.replace("metadata: {labels: {app: web}}", note).replace("cpu: 100m", "cpu: 500m")
 }
 
-/// As the updater of the autoscaler does it: the resize first, and at once the annotation.
-async fn take_back(sandbox: &Sandbox, every: Duration) {
+/// Removes the boost like the VPA updater: the resize first, then the annotation.
+async fn remove_boost(sandbox: &Sandbox, every: Duration) {
     for pod in sandbox.view().list("pods", NAMESPACE) {
         tokio::time::sleep(every).await;
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", pod["metadata"]["name"].as_str().unwrap());
@@ -36,15 +36,15 @@ async fn take_back(sandbox: &Sandbox, every: Duration) {
 #[case::just_before(0)]
 #[case::meanwhile(2)]
 #[tokio::test(start_paused = true)]
-async fn a_startup_boost_is_taken_back_and_never_comes_again(#[case] every: u64) {
+async fn a_removed_startup_boost_is_never_restored(#[case] every: u64) {
     let stage = Stage::with(SandboxConfig::default(), &boosted(), 11).await;
     assert!(stage.all_have("500m"), "{:?}", stage.cpus());
     let (sandbox, every) = (stage.sandbox.clone(), Duration::from_secs(every));
-    let taken_back = async move { take_back(&sandbox, every).await };
+    let removal = async move { remove_boost(&sandbox, every).await };
     if every.is_zero() {
-        taken_back.await;
+        removal.await;
     } else {
-        tokio::spawn(taken_back);
+        tokio::spawn(removal);
     }
     let ran = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(ran.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
@@ -63,9 +63,9 @@ metadata: {name: NAME, namespace: shop}
 spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 400m}}}]}
 ";
 
-/// Two pods with 100m and two others with 400m fill the node. For 500m each both of the others have to leave.
+/// Two pods with 100m and two others with 400m fill the node. Growing to 500m each preempts both others.
 #[tokio::test(start_paused = true)]
-async fn who_left_for_an_interrupted_run_is_counted_when_it_ends() {
+async fn preemptions_are_counted_across_a_resume() {
     let class = "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: high}, value: 1000}\n---";
     let web =
         WEB.replace("    spec:\n", "    spec:\n      priorityClassName: high\n").replace("replicas: 11", "replicas: 2");
