@@ -171,7 +171,7 @@ impl Facts {
             all.extend(self.refused().next().map(|(answer, refusal)| {
                 let set = set_flags(decided.recommendation.containers());
                 Objection::new(format!("pod {}: {refusal}", answer.pod)).hint(format!(
-                    "nothing was changed; the answer for every kind of pod: {}{set}",
+                    "nothing was changed; for the result of every pod: {}{set}",
                     command("plan", reference)
                 ))
             }));
@@ -191,9 +191,9 @@ impl Facts {
             let objection =
                 Objection::new(format!("{}, container {}: {sentence}", self.workload.reference, found.container));
             Some(objection.hint(if found.risk() == Risk::Memory {
-                "give it a limit above that; without --require-history (requireHistory in a file) it is tried on a few pods first"
+                "choose a higher limit, or omit --require-history (requireHistory in a file) to test it on a canary"
             } else {
-                "without --require-history (requireHistory in a file) it is tried on a few pods first"
+                "omit --require-history (requireHistory in a file) to test the values on a canary"
             }))
         })
     }
@@ -204,7 +204,7 @@ impl Facts {
         let taken = decided.policy.steps.shares().last().map_or(all, |share| share.of(all));
         let is_short = decided.policy.persist == Persist::Adopt && taken < all;
         is_short.then(|| {
-            let sentence = format!("--persist=adopt is for every pod, and the last step takes {taken} of {all}");
+            let sentence = format!("--persist=adopt requires all pods, but the last step selects {taken} of {all}");
             Objection::new(sentence).hint("end --steps with 100%")
         })
     }
@@ -226,12 +226,11 @@ impl Facts {
         let reference = &self.workload.reference;
         let quota = over_quota(&self.plan.changes(), &self.quotas).into_iter().next().map(|shortage| {
             Objection::new(format!("{reference}: {shortage}"))
-                .hint("ask for less, name fewer pods with --steps, or have the quota raised")
+                .hint("lower the values, select fewer pods with --steps, or raise the quota")
         });
         let preemption = self.preemption().filter(|_| !decided.policy.allow_preemption);
         let preemption = preemption.map(|sentence| {
-            Objection::new(sentence)
-                .hint("--allow-preemption takes it; a smaller request, or room on the node, needs nobody to leave")
+            Objection::new(sentence).hint("lower the request, free capacity on the node, or pass --allow-preemption")
         });
         [quota, preemption, self.of_evictions(decided)].into_iter().flatten().collect()
     }
@@ -338,23 +337,24 @@ impl Facts {
     fn of_evictions(&self, decided: &Decided) -> Option<Objection> {
         let reference = &self.workload.reference;
         if decided.policy.evicts() && reference.kind == WorkloadKind::DaemonSet {
-            let sentence =
-                format!("an evicted pod of {reference} would come back to the same node, which has no more room then");
-            return Some(Objection::new(sentence).hint("leave out --on-infeasible=evict and --on-deferred=evict"));
+            let sentence = format!(
+                "an evicted pod of {reference} would be recreated on the same node, which still lacks capacity"
+            );
+            return Some(Objection::new(sentence).hint("omit --on-infeasible=evict and --on-deferred=evict"));
         }
         if decided.policy.evicts() && reference.kind == WorkloadKind::Job {
-            let sentence = format!("an evicted pod counts as failed for {reference}, and its work begins anew");
-            return Some(Objection::new(sentence).hint("leave out --on-infeasible=evict and --on-deferred=evict"));
+            let sentence = format!("an evicted pod counts as failed for {reference}, and its work restarts");
+            return Some(Objection::new(sentence).hint("omit --on-infeasible=evict and --on-deferred=evict"));
         }
         if !decided.policy.evicts() || self.workload.new_pods_have(decided.recommendation.containers()) {
             return None;
         }
         Some(old_template(&self.workload).unwrap_or_else(|| {
             let sentence = format!(
-                "the template of {reference} does not carry the recommendation: an evicted pod would come back without it"
+                "the template of {reference} does not have the new values: an evicted pod would be recreated without them"
             );
             Objection::new(sentence).hint(
-                "put the values into the template first, or leave out --on-infeasible=evict and --on-deferred=evict",
+                "put the values into the template first, or omit --on-infeasible=evict and --on-deferred=evict",
             )
         }))
     }
@@ -445,7 +445,7 @@ fn of_plan(plan: &Plan, decided: &Decided) -> Option<Objection> {
     let first = one_way.first().filter(|_| !decided.policy.allow_one_way)?;
     Some(
         Objection::new(first.to_string())
-            .hint("a rollback could not restore the pods; --allow-one-way takes the change all the same"),
+            .hint("a rollback could not restore the pods; pass --allow-one-way to continue"),
     )
 }
 
@@ -456,11 +456,11 @@ fn of_next_pods(workload: &WorkloadRef, next: &NextPods) -> Option<Objection> {
     }
     if let Some(unfit) = &next.unfit {
         let mut objection = unfit.clone();
-        objection.hints.insert(0, "without --persist=adopt the values are validated all the same".to_owned());
+        objection.hints.insert(0, "omit --persist=adopt to validate the values without persisting them".to_owned());
         return Some(objection);
     }
     let reason = next.refused.as_ref()?;
-    let sentence = format!("{workload} cannot be persisted: its next pods would be refused: {reason}");
+    let sentence = format!("{workload} cannot be persisted: new pods would be rejected: {reason}");
     Some(Objection::new(sentence).hint("without --persist only the running pods get the values"))
 }
 
@@ -472,14 +472,14 @@ pub fn old_template(workload: &WorkloadView) -> Option<Objection> {
         WorkloadKind::StatefulSet => {
             let patch = r#"{"spec":{"updateStrategy":{"rollingUpdate":{"partition":0}}}}"#;
             let next = format!("to give all pods the template: kubectl patch {reference} -n {namespace} -p '{patch}'");
-            ("keeps pods back from its template with a partition", next)
+            ("has a rolling update partition", next)
         }
         WorkloadKind::Rollout => ("is paused, or in the middle of an update", canary::look(reference)),
         WorkloadKind::Deployment | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
             ("is paused", format!("kubectl rollout resume {reference} -n {namespace}"))
         }
     };
-    let sentence = format!("{reference} {why}: an evicted pod would come back from the template before");
+    let sentence = format!("{reference} {why}: an evicted pod would be recreated from an older template");
     workload.is_paused.then(|| Objection::new(sentence).hint(next))
 }
 

@@ -26,7 +26,7 @@ fn first(facts: &Facts, decided: &Decided) -> String {
 fn daemonset_eviction_is_refused() {
     let evicts = |decided: &mut Decided| decided.policy.on_infeasible = OnInfeasible::Evict;
     let (facts, decided) = known(WorkloadKind::DaemonSet, "requests.cpu=50m", "requests.cpu=3", evicts);
-    let want = "an evicted pod of daemonset/api would come back to the same node, which has no more room then";
+    let want = "an evicted pod of daemonset/api would be recreated on the same node, which still lacks capacity";
     assert_eq!(first(&facts, &decided), want);
 }
 
@@ -44,7 +44,7 @@ fn a_quota_must_fit_all_pods() {
     let (mut facts, decided) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     let (hard, used) = (block("requests.cpu=60m"), block("requests.cpu=40m"));
     facts.quotas = vec![QuotaRoom { name: "team".into(), hard, used }];
-    assert!(first(&facts, &decided).starts_with("deployment/api: ResourceQuota team has room for 1 of 2 pods"));
+    assert!(first(&facts, &decided).starts_with("deployment/api: ResourceQuota team has capacity for 1 of 2 pods"));
 }
 
 #[rstest]
@@ -122,9 +122,8 @@ fn the_prompt_has_the_plans_warnings() {
     let want = [
         "step 50 means 50 pods, and 3 are eligible; did you mean 50%?",
         "a one-pod step is added first",
-        "3 pods: HorizontalPodAutoscaler \"web\" aims at 80% of requests.cpu: 16m for each pod now, 32m then; the same load keeps \
-         fewer pods",
-        "3 pods: container app restarts, as its resizePolicy says",
+        "3 pods: HorizontalPodAutoscaler \"web\" targets 80% of requests.cpu: 16m per pod now, 32m after the resize; the same load scales to fewer pods",
+        "3 pods: container app restarts because of its resizePolicy",
     ];
     assert_eq!(facts.doubts(&decided), want);
     assert_eq!(facts.plan.steps.iter().map(|step| step.pods).collect::<Vec<_>>(), [1, 3]);

@@ -71,7 +71,7 @@ impl Eligible {
     /// A message that names the containers that restart.
     pub fn restarting(&self) -> Option<String> {
         let names = self.restarts.join(", ");
-        (!names.is_empty()).then(|| format!("container {names} restarts, as its resizePolicy says"))
+        (!names.is_empty()).then(|| format!("container {names} restarts because of its resizePolicy"))
     }
 }
 

@@ -73,7 +73,7 @@ fn a_pod_that_cannot_be_resized_says_why() {
     let of = |oddity| with_pod(|pod| pod.oddity = Some(oddity));
     assert_snapshot!(of(PodOddity::Mirror), @"mirror-pod: is a static pod: its node's manifest decides its resources");
     assert_snapshot!(of(PodOddity::Windows), @"windows: runs Windows, where in-place resize does not exist");
-    assert_snapshot!(with_pod(|pod| pod.ready_since = None), @"not-ready: is not ready: what the change does to it could not be told");
+    assert_snapshot!(with_pod(|pod| pod.ready_since = None), @"not-ready: is not ready, so it cannot validate the change");
     assert_snapshot!(with_pod(|pod| pod.terminating = true), @"terminating: is being deleted");
 }
 
@@ -84,27 +84,26 @@ fn a_pod_that_cannot_be_resized_says_why() {
     "requests.cpu=200m",
     "requests.cpu=200m",
     "pod-holds-less: would need requests.cpu 210m for all of its \
-    containers, and the pod as a whole has requests.cpu 200m: ask for less, or raise spec.resources.requests.cpu in its template"
+    containers, but the pod-level value is requests.cpu 200m: lower it, or raise spec.resources.requests.cpu in its template"
 )]
 #[case::one_alone(
     "limits.memory=128Mi",
     "limits.memory=256Mi",
     "pod-holds-less: container \"app\" would have limits.memory \
-    256Mi, and the pod as a whole has limits.memory 128Mi: ask for less, or raise spec.resources.limits.memory in its template"
+    256Mi, but the pod-level value is limits.memory 128Mi: lower it, or raise spec.resources.limits.memory in its template"
 )]
 #[case::above_its_limit(
     "requests.cpu=110m,limits.cpu=150m",
     "requests.cpu=200m",
     "pod-holds-less: would need requests.cpu \
-    210m for all of its containers, and the pod as a whole has limits.cpu 150m: ask for less, or raise \
+    210m for all of its containers, but the pod-level value is limits.cpu 150m: lower it, or raise \
     spec.resources.limits.cpu in its template"
 )]
 #[case::unchanged_pod_level_request(
     "requests.cpu=200m",
     "requests.cpu=50m",
     "eligible changes=[\"app=requests.cpu=50m\"] \
-    restarts=[] at_target=false pod-counts: its node goes on counting requests.cpu=200m, which the pod as a whole asks for \
-    (spec.resources), and gets nothing back"
+    restarts=[] at_target=false pod-counts: the scheduler still counts the pod-level requests.cpu=200m (spec.resources), so the decrease frees no capacity"
 )]
 fn pod_level_resources(#[case] own: &str, #[case] wanted: &str, #[case] want: &str) {
     let named = block(own).with(&block("requests.cpu=0"), u64::max);
@@ -116,7 +115,7 @@ fn pod_level_resources(#[case] own: &str, #[case] wanted: &str, #[case] want: &s
     let old = show(judge(&pod, &target(wanted), &Context { server_minor: 34, ..context() }));
     assert_eq!(
         old,
-        "pod-level-resources: has resources of its own (spec.resources): Kubernetes resizes such pods from 1.36 on"
+        "pod-level-resources: has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36 or newer"
     );
 }
 
@@ -179,7 +178,7 @@ fn conflicting_controllers() {
     assert_snapshot!(rivals(&vpa("InPlaceOrRecreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode InPlaceOrRecreate sets its resources; set its updateMode to Off or Initial first"#);
     assert_snapshot!(rivals(&vpa("Initial")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false vpa-initial: VerticalPodAutoscaler "web" in mode Initial gives new pods its own values"#);
     assert_snapshot!(rivals(&vpa("Off")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false"#);
-    assert_snapshot!(rivals(&hpa), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false hpa: HorizontalPodAutoscaler "web" aims at 80% of requests.cpu: 88m for each pod now, 168m then; the same load keeps fewer pods"#);
+    assert_snapshot!(rivals(&hpa), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false hpa: HorizontalPodAutoscaler "web" targets 80% of requests.cpu: 88m per pod now, 168m after the resize; the same load scales to fewer pods"#);
     assert_snapshot!(with_context(cpu, |context| context.held_by = Some("deployment/web #3")), @"touched-by-other-run: is held by run deployment/web #3, which is not finished");
 }
 
@@ -200,7 +199,7 @@ fn older_templates() {
     };
     assert!(unknown(Some("abc")).starts_with("template-unknown: may belong to an older template"));
     assert!(unknown(None).starts_with("eligible"), "a ReplicaSet of its own has one template");
-    assert_snapshot!(old(true), @"older-template: belongs to an older template (--only-current leaves it alone)");
+    assert_snapshot!(old(true), @"older-template: belongs to an older template (excluded by --only-current)");
     assert_snapshot!(old(false), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false older-template: belongs to an older template"#);
 }
 
@@ -216,10 +215,10 @@ fn a_request_above_its_limit() {
 fn the_qos_class_stays() {
     let judged = |have: &str, want: &str| show(judge(&pod(&[("app", have)]), &target(want), &context()));
     let guaranteed = "requests.cpu=1,limits.cpu=1,requests.memory=1Gi,limits.memory=1Gi";
-    assert_snapshot!(judged("", "requests.cpu=200m"), @"qos-would-change: would change QoS class from BestEffort to Burstable, which a resize may not: its containers have no requests and limits at all");
-    assert_snapshot!(judged(guaranteed, "requests.cpu=500m"), @"qos-would-change: would change QoS class from Guaranteed to Burstable, which a resize may not: keep every request equal to its limit");
+    assert_snapshot!(judged("", "requests.cpu=200m"), @"qos-would-change: would change QoS class from BestEffort to Burstable, which a resize cannot do: its containers have no requests and limits at all");
+    assert_snapshot!(judged(guaranteed, "requests.cpu=500m"), @"qos-would-change: would change QoS class from Guaranteed to Burstable, which a resize cannot do: keep every request equal to its limit");
     assert_snapshot!(judged(guaranteed, "requests.cpu=500m,limits.cpu=500m"), @r#"eligible changes=["app=requests.cpu=500m,limits.cpu=500m"] restarts=[] at_target=false"#);
-    assert_snapshot!(judged("requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=1Gi", "limits.cpu=1"), @"qos-would-change: would change QoS class from Burstable to Guaranteed, which a resize may not: keep one request below its limit, or one limit unset");
+    assert_snapshot!(judged("requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=1Gi", "limits.cpu=1"), @"qos-would-change: would change QoS class from Burstable to Guaranteed, which a resize cannot do: keep one request below its limit, or one limit unset");
 }
 
 #[test]
@@ -233,8 +232,8 @@ fn an_init_container_counts_for_the_qos_class() {
 
 /// The init container `migrate` requests 200m.
 #[rstest]
-#[case::it_is_the_largest("requests.cpu=100m", "requests.cpu=20m", "and gets nothing back")]
-#[case::it_is_now("requests.cpu=300m", "requests.cpu=20m", "and gets less back than the request shrinks by")]
+#[case::it_is_the_largest("requests.cpu=100m", "requests.cpu=20m", "so the decrease frees no capacity")]
+#[case::it_is_now("requests.cpu=300m", "requests.cpu=20m", "so the decrease frees less capacity than expected")]
 #[case::it_is_smaller("requests.cpu=400m", "requests.cpu=300m", "")]
 #[case::the_request_grows("requests.cpu=100m", "requests.cpu=120m", "")]
 fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] wanted: &str, #[case] want: &str) {
@@ -242,7 +241,7 @@ fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] wanted: &str
     pod.containers.get_mut("migrate").unwrap().role = ContainerRole::Init;
     let said = judge(&pod, &target(wanted), &context()).unwrap().concerns;
     let said = said.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let sentence = "its node goes on counting requests.cpu=200m, which its init containers ask for, ";
+    let sentence = "the scheduler still counts requests.cpu=200m for its init containers, ";
     let want = if want.is_empty() { Vec::new() } else { vec![format!("{sentence}{want}")] };
     assert_eq!(said, want);
 }
@@ -255,8 +254,8 @@ fn fractions_of_a_byte(#[case] wanted: &str, #[case] want: Option<&str>) {
     let mut pod = pod(&[("app", "requests.cpu=10m,requests.memory=32Mi,limits.memory=64Mi"), ("log", "")]);
     pod.containers.get_mut("app").unwrap().fractions = Fractions { requests: true, limits: true };
     let said = judge(&pod, &target(wanted), &context()).err().map(|refusal| refusal.to_string());
-    let sentence = "has memory in fractions of a byte, with which no resize ends: name ";
-    assert_eq!(said, want.map(|values| format!("{sentence}{values} too")));
+    let sentence = "has fractional bytes of memory, so no resize can complete: also set ";
+    assert_eq!(said, want.map(|values| format!("{sentence}{values}")));
 }
 
 #[test]
@@ -286,8 +285,8 @@ fn infeasible_resizes() {
     let small = |context: &mut Context<'_>| {
         context.allocatable = Some(Amounts { cpu: Some(Millicores::new(2000)), memory: Some(Bytes::new(1 << 30)) });
     };
-    assert_snapshot!(with_context("requests.cpu=1991m", small), @"node-allocatable: would need requests.cpu 2001m on node n1, which has 2 in all");
-    assert_snapshot!(with_context("limits.memory=4Gi,requests.memory=2Gi", small), @"node-allocatable: would need requests.memory 2Gi on node n1, which has 1Gi in all");
+    assert_snapshot!(with_context("requests.cpu=1991m", small), @"node-allocatable: would need requests.cpu 2001m on node n1, which has 2 allocatable");
+    assert_snapshot!(with_context("limits.memory=4Gi,requests.memory=2Gi", small), @"node-allocatable: would need requests.memory 2Gi on node n1, which has 1Gi allocatable");
     assert!(with_context("requests.cpu=1990m", small).starts_with("eligible"));
     let guaranteed = pod(&[("app", "limits.cpu=1,limits.memory=1Gi,requests.cpu=1,requests.memory=1Gi")]);
     let context = Context { static_cpu_manager: true, ..context() };

@@ -46,7 +46,7 @@ impl NodeScaler {
             WorkloadKind::Job => return None,
         };
         Some(format!(
-            "{self} adds and removes nodes here: a pod that comes back on another node has {} from the template, not these \
+            "{self} manages this cluster's nodes: a rescheduled pod gets {} from the template, not these \
              values; {keeps}",
             words(&from_template)
         ))
@@ -61,7 +61,7 @@ mod tests {
     use crate::core::persist::Delivery;
     use crate::core::testing::{containers, workload};
 
-    const LOST: &str = "Karpenter adds and removes nodes here: a pod that comes back on another node has app: requests.cpu \
+    const LOST: &str = "Karpenter manages this cluster's nodes: a rescheduled pod gets app: requests.cpu \
                         100m from the template, not these values; ";
 
     #[rstest]

@@ -35,14 +35,14 @@ fn lack(part: &str) -> Option<String> {
     let key = if part.starts_with("cpu, ") { Key::RequestsCpu } else { Key::RequestsMemory };
     let number = |name: &str| part.split(", ").find_map(|piece| piece.strip_prefix(name)?.parse::<u64>().ok());
     let all = number("capacity: ").or_else(|| number("allocatable: "))?;
-    let (left, word) = number("used: ").map_or((all, "in all"), |used| (all.saturating_sub(used), "left"));
+    let (left, word) = number("used: ").map_or((all, "allocatable"), |used| (all.saturating_sub(used), "left"));
     Some(short(key, (left, word), number("requested: ")?))
 }
 
 /// `left` is the available amount and `word` its label.
 pub fn short(key: Key, (left, word): (u64, &str), wanted: u64) -> String {
     let (left, wanted) = key.show_both(left, wanted);
-    format!("{left} {} {word}, {wanted} wanted", if key.is_cpu() { "CPU" } else { "memory" })
+    format!("{left} {} {word}, {wanted} requested", if key.is_cpu() { "CPU" } else { "memory" })
 }
 
 #[cfg(test)]
@@ -54,20 +54,20 @@ mod tests {
     #[rstest]
     #[case(
         "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000",
-        "100m CPU left, 250m wanted"
+        "100m CPU left, 250m requested"
     )]
     #[case(
         "Node didn't have enough capacity: memory, requested: 12884901888, capacity: 8326848512",
-        "7.8Gi memory in all, 12Gi wanted"
+        "7.8Gi memory allocatable, 12Gi requested"
     )]
     #[case::both(
         "pods \"web-0\" is forbidden: node didn't have enough allocatable resources: cpu, requested: 64000, allocatable: 8000; memory, requested: \
         2147483648, allocatable: 1073741824",
-        "8 CPU in all, 64 wanted; 1Gi memory in all, 2Gi wanted"
+        "8 CPU allocatable, 64 requested; 1Gi memory allocatable, 2Gi requested"
     )]
     #[case::with_a_prefix(
         "still Deferred after 600s: Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000",
-        "still Deferred after 600s: 100m CPU left, 250m wanted"
+        "still Deferred after 600s: 100m CPU left, 250m requested"
     )]
     #[case("somebody said 12582912", "somebody said 12582912")]
     #[case::cut_off("cpu, requested: 250, used: 19", "cpu, requested: 250, used: 19")]

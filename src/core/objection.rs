@@ -30,7 +30,7 @@ pub fn lack_of(lack: &Lack) -> Objection {
     let objection = match &lack.of {
         LackOf::Adopt => {
             let sentence = format!(
-                "to put values into the template you would have to {names} in namespace {:?}, and may not",
+                "changing the pod template requires missing permissions in namespace {:?}: {names}",
                 lack.namespace
             );
             Objection::new(sentence).hint("an administrator can grant it with:")
@@ -43,9 +43,9 @@ pub fn lack_of(lack: &Lack) -> Objection {
         }
         LackOf::Persist { mode, workload } => {
             let (mode, namespace) = (mode.name(), &workload.namespace);
-            Objection::new(format!("--persist={mode} needs rights that you do not have: {names}"))
-                .hint(format!("without --persist the values are validated all the same; then `kubectl kapr persist policy {workload} -n {namespace}` prints the YAML that an administrator can apply"))
-                .hint("or an administrator can grant the rights with:")
+            Objection::new(format!("--persist={mode} requires missing permissions: {names}"))
+                .hint(format!("validate without --persist; then `kubectl kapr persist policy {workload} -n {namespace}` prints the YAML that an administrator can apply"))
+                .hint("or an administrator can grant the permissions with:")
         }
     };
     Objection { block: Some(lack.grant.clone()), ..objection }
@@ -65,17 +65,17 @@ pub fn not_found(workload: &WorkloadRef) -> Objection {
 /// `git`: the server's version.
 pub fn too_old_to_persist(git: &str, workload: &WorkloadRef) -> Objection {
     Objection::new(format!("the API server is {git}: --persist needs Kubernetes 1.36 or newer"))
-        .hint("without --persist the values are validated all the same")
+        .hint("omit --persist to validate the values without persisting them")
         .hint(format!("then put them into your manifest: {}", command("export", workload)))
 }
 
 /// `who`: asks it. `found`: what speaks for a Service, and its name; `None` where Services may not be listed.
 pub fn no_prometheus(who: &str, found: Option<&[(&'static str, String)]>) -> Objection {
-    let objection = Objection::new(format!("{who} needs a Prometheus, and none is named"));
-    let way = "name one with --prometheus-url URL or --prometheus-service NAMESPACE/NAME:PORT";
+    let objection = Objection::new(format!("{who} requires Prometheus, but none is configured"));
+    let way = "pass --prometheus-url URL or --prometheus-service NAMESPACE/NAME:PORT";
     match found {
         None => objection.hint(format!("{way}; Services could not be listed to suggest one")),
-        Some([]) => objection.hint(format!("{way}; no Service of the cluster looks like one")),
+        Some([]) => objection.hint(format!("{way}; no Prometheus Service was found")),
         Some(found) => found.iter().take(5).fold(objection.hint(way), |objection, (because, service)| {
             objection.hint(format!("found by {because}: --prometheus-service {service}"))
         }),

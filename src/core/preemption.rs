@@ -33,11 +33,11 @@ impl Preemption {
                 let named = pods.iter().take(NAMED).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
                 let more = pods.len().saturating_sub(NAMED);
                 let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-                Some(format!("the scheduler would end other pods to make room for {workload}: {named}{more}"))
+                Some(format!("the scheduler would preempt other pods to resize {workload}: {named}{more}"))
             }
             Self::Unknown(pods) => Some(format!(
-                "the scheduler may end other pods to make room for {workload}: {pods} of its pods grow and have a raised \
-                 priority, and whom it would end cannot be told without the rights to get nodes and to list pods in all \
+                "the scheduler may preempt other pods to resize {workload}: {pods} of its pods grow and have a raised \
+                 priority, and listing the victims requires permission to get nodes and to list pods in all \
                  namespaces"
             )),
         }
@@ -164,7 +164,7 @@ fn make_room(
     let is_like = |one: &Tenant, other: &Tenant| (one.priority, one.since) == (other.priority, other.since);
     let named = gone.into_iter().map(|tenant| {
         let is_open = back.iter().any(|other| is_like(other, &tenant) && other.budgets == tenant.budgets);
-        if is_open { format!("{} (or another as old)", tenant.name).into() } else { tenant.name }
+        if is_open { format!("{} (or another pod of the same age)", tenant.name).into() } else { tenant.name }
     });
     let named = named.collect();
     tenants.extend(back);
@@ -280,7 +280,7 @@ mod tests {
         let others = ["low-0", "low-1"].map(|name| tenant(name, 0, "requests.cpu=700m", 0));
         assert_eq!(
             judged("600m", Some(10), &others, |_| {}),
-            Preemption::Leave(vec!["pay/low-1 (or another as old)".into()])
+            Preemption::Leave(vec!["pay/low-1 (or another pod of the same age)".into()])
         );
     }
 

@@ -192,8 +192,7 @@ impl Refusal {
     }
 }
 
-const TEMPLATE_UNKNOWN: &str = "may belong to an older template (--only-current): which one is the newest cannot be told \
-                                without the right to list controllerrevisions.apps";
+const TEMPLATE_UNKNOWN: &str = "may belong to an older template (--only-current): finding the current one requires permission to list controllerrevisions.apps";
 
 impl fmt::Display for Refusal {
     /// A lower-case fragment that follows `pod web-0: `.
@@ -201,8 +200,8 @@ impl fmt::Display for Refusal {
         match self {
             Self::NotRunning { phase } => write!(f, "is {phase}, not Running"),
             Self::Terminating => f.write_str("is being deleted"),
-            Self::NotReady => f.write_str("is not ready: what the change does to it could not be told"),
-            Self::OlderTemplate => f.write_str("belongs to an older template (--only-current leaves it alone)"),
+            Self::NotReady => f.write_str("is not ready, so it cannot validate the change"),
+            Self::OlderTemplate => f.write_str("belongs to an older template (excluded by --only-current)"),
             Self::TemplateUnknown => f.write_str(TEMPLATE_UNKNOWN),
             Self::MirrorPod => f.write_str("is a static pod: its node's manifest decides its resources"),
             Self::Windows => f.write_str("runs Windows, where in-place resize does not exist"),
@@ -220,7 +219,7 @@ impl fmt::Display for Refusal {
                 write!(f, "container {container:?} is not running ({state})")
             }
             Self::Boosted { container } => {
-                write!(f, "container {container:?} still has more CPU for its start: wait until that is taken back")
+                write!(f, "container {container:?} has a startup CPU boost: wait until it is removed")
             }
             Self::QosWouldChange { from, to } => write_qos(f, from, to),
             Self::RequestAboveLimit { container, request, request_value, limit, limit_value } => {
@@ -245,7 +244,7 @@ impl fmt::Display for Refusal {
             }
             Self::NodeAllocatable { node, key, requested, allocatable } => {
                 let (requested, allocatable) = key.show_both(*requested, *allocatable);
-                write!(f, "would need {key} {requested} on node {node}, which has {allocatable} in all")
+                write!(f, "would need {key} {requested} on node {node}, which has {allocatable} allocatable")
             }
             Self::StaticCpuManager { node } => write!(f, "is Guaranteed on node {node} {STATIC_CPU}"),
             Self::FractionOfByte { whole } => write_whole(f, whole),
@@ -260,10 +259,10 @@ impl fmt::Display for Refusal {
 }
 
 const STATIC_CPU: &str = "with the static CPU manager, which does not resize exclusive CPUs";
-const WHOLE_POD: &str = "has resources of its own (spec.resources): Kubernetes resizes such pods from 1.36 on";
+const WHOLE_POD: &str = "has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36 or newer";
 const SETS_THEM: &str = "sets its resources; set its updateMode to Off or Initial first";
 const NAME_BOTH: &str = "change both together";
-const NO_LIMIT: &str = "is no limit, and the one there is cannot be taken away from a running pod";
+const NO_LIMIT: &str = "means no limit, but a limit cannot be removed from a running pod";
 const NOT_ON_133: &str = "Kubernetes 1.33 cannot";
 const BY_RESTART: &str = "without resizePolicy RestartContainer";
 
@@ -278,19 +277,16 @@ fn write_held(
         Some(container) => write!(f, "container {container:?} would have {key} {wanted}, ")?,
         None => write!(f, "would need {key} {wanted} for all of its containers, ")?,
     }
-    write!(
-        f,
-        "and the pod as a whole has {own_key} {own}: ask for less, or raise spec.resources.{own_key} in its template"
-    )
+    write!(f, "but the pod-level value is {own_key} {own}: lower it, or raise spec.resources.{own_key} in its template")
 }
 
 fn write_whole(f: &mut fmt::Formatter<'_>, whole: &ContainerResources) -> fmt::Result {
     let whole = whole.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" and ");
-    write!(f, "has memory in fractions of a byte, with which no resize ends: name {whole} too")
+    write!(f, "has fractional bytes of memory, so no resize can complete: also set {whole}")
 }
 
 fn write_qos(f: &mut fmt::Formatter<'_>, from: &str, to: &str) -> fmt::Result {
-    write!(f, "would change QoS class from {from} to {to}, which a resize may not: ")?;
+    write!(f, "would change QoS class from {from} to {to}, which a resize cannot do: ")?;
     f.write_str(if from == name_of_qos(QosClass::BestEffort) {
         "its containers have no requests and limits at all"
     } else if from == name_of_qos(QosClass::Guaranteed) {
@@ -367,7 +363,7 @@ impl fmt::Display for Concern {
                 let (before, after) = key.show_both(moved.before, moved.after);
                 write!(
                     f,
-                    "{by} aims at {}% of {key}{of}: {before} for each pod now, {after} then; {moved}",
+                    "{by} targets {}% of {key}{of}: {before} per pod now, {after} after the resize; {moved}",
                     moved.percent
                 )
             }
@@ -382,13 +378,13 @@ impl fmt::Display for Concern {
             ),
             Self::InitContainerCounts { key, value, gives_back } => write!(
                 f,
-                "its node goes on counting {key}={}, which its init containers ask for, and gets {}",
+                "the scheduler still counts {key}={} for its init containers, so the decrease frees {}",
                 key.show(*value),
-                if *gives_back { "less back than the request shrinks by" } else { "nothing back" }
+                if *gives_back { "less capacity than expected" } else { "no capacity" }
             ),
             Self::PodCounts { key, value } => write!(
                 f,
-                "its node goes on counting {key}={}, which the pod as a whole asks for (spec.resources), and gets nothing back",
+                "the scheduler still counts the pod-level {key}={} (spec.resources), so the decrease frees no capacity",
                 key.show(*value)
             ),
             Self::OomCrashLoop { container, may_need_replacement } => {

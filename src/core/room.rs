@@ -87,7 +87,7 @@ impl NodeRoom {
         let all = Resources { requests: self.allocatable, limits: Amounts::default() };
         [Key::RequestsCpu, Key::RequestsMemory].into_iter().find_map(|key| {
             let (wanted, all) = pod.get(key).zip(all.get(key)).filter(|(wanted, all)| wanted > all)?;
-            Some(short(key, (all, "in all"), wanted))
+            Some(short(key, (all, "allocatable"), wanted))
         })
     }
 }
@@ -155,7 +155,7 @@ impl fmt::Display for Shortage {
         let room = if *fits == 0 { "none".to_owned() } else { format!("{at_most}{fits}") };
         write!(
             f,
-            "{place} has room for {room} of {pods} pods: together they ask for {wanted} more of {key}, and it has {left} left"
+            "{place} has capacity for {room} of {pods} pods: together they need {wanted} more of {key}, and it has {left} left"
         )
     }
 }
@@ -220,7 +220,7 @@ pub fn full_after(changes: &[Change], quotas: &[QuotaRoom], template: &Container
         let (key, (left, next)) = Key::ALL.into_iter().find_map(|key| Some((key, full(&key)?)))?;
         let (next, left) = in_one_unit(key, next, left);
         Some(format!(
-            "ResourceQuota {} then has {left} of {key} left, and a new pod asks for {next}: a rolling update has to wait",
+            "ResourceQuota {} will have {left} of {key} left, but a new pod needs {next}: a rolling update would stall",
             quota.name
         ))
     };
@@ -243,9 +243,10 @@ pub fn way_back(changes: &[Change], can_preempt: bool) -> Option<String> {
     };
     let amounts = keys.iter().map(|key| format!("{} of {key}", key.show(back(*key)))).collect::<Vec<_>>();
     let preempts = can_preempt && pods.iter().any(|pod| pod.preempts_below.is_some_and(|priority| priority > 0));
-    let then = if preempts { "ends them or has no room" } else { "has no room" };
+    let then = if preempts { "preempts them or is Deferred" } else { "is Deferred" };
     let amounts = amounts.join(" and ");
-    (!keys.is_empty()).then(|| format!("{place} gets {amounts} back; where others take it, a rollback {then}"))
+    (!keys.is_empty())
+        .then(|| format!("{place}: the resize frees {amounts}; if other pods take that capacity, a rollback {then}"))
 }
 
 fn scarcest(place: &Place, pods: &[&Change], total: Resources, used: Resources) -> Option<Shortage> {
@@ -284,8 +285,8 @@ mod tests {
 
     #[rstest]
     #[case("requests.cpu=2,requests.memory=1Gi", None)]
-    #[case("requests.cpu=2500m,requests.memory=3Gi", Some("2 CPU in all, 2500m wanted"))]
-    #[case("requests.memory=3Gi", Some("2Gi memory in all, 3Gi wanted"))]
+    #[case("requests.cpu=2500m,requests.memory=3Gi", Some("2 CPU allocatable, 2500m requested"))]
+    #[case("requests.memory=3Gi", Some("2Gi memory allocatable, 3Gi requested"))]
     fn a_pod_above_allocatable(#[case] pod: &str, #[case] want: Option<&str>) {
         let node =
             NodeRoom { allocatable: block("requests.cpu=2,requests.memory=2Gi").requests, ..NodeRoom::default() };
@@ -299,8 +300,8 @@ mod tests {
         "requests.cpu=1100m",
         "requests.cpu=500m",
         Some(
-            "node n1 has room for at most 1 of 5 pods: \
-        together they ask for 2400m more of requests.cpu, and it has 900m left"
+            "node n1 has capacity for at most 1 of 5 pods: \
+        together they need 2400m more of requests.cpu, and it has 900m left"
         )
     )]
     #[case(
@@ -308,7 +309,7 @@ mod tests {
         "requests.cpu=1,requests.memory=1Gi",
         "requests.cpu=500m,requests.memory=1Gi",
         Some(
-            "node n1 has room for none of 5 pods: together they ask for 4800Mi more of requests.memory, and it has 0 left"
+            "node n1 has capacity for none of 5 pods: together they need 4800Mi more of requests.memory, and it has 0 left"
         )
     )]
     #[case(
@@ -316,8 +317,8 @@ mod tests {
         "requests.cpu=600m",
         "requests.cpu=620m",
         Some(
-            "node n1 has room for at most 2 of 5 pods: \
-        together they ask for 3000m more of requests.cpu, and it has 1400m left"
+            "node n1 has capacity for at most 2 of 5 pods: \
+        together they need 3000m more of requests.cpu, and it has 1400m left"
         )
     )]
     #[case("requests.cpu=2", "requests.cpu=3", "requests.cpu=10m", None)]
@@ -342,11 +343,7 @@ mod tests {
 
     #[rstest]
     #[case::from_one_container_to_another("requests.cpu=50m", "requests.cpu=250m", None)]
-    #[case::more_in_all(
-        "requests.cpu=300m",
-        "requests.cpu=150m",
-        Some("none of 2 pods: together they ask for 300m more")
-    )]
+    #[case::more_in_all("requests.cpu=300m", "requests.cpu=150m", Some("none of 2 pods: together they need 300m more"))]
     fn containers_of_a_pod_count_together(#[case] app: &str, #[case] sidecar: &str, #[case] want: Option<&str>) {
         let pods = pods([[("app", "requests.cpu=250m"), ("sidecar", "requests.cpu=50m")]; 2]);
         assert_shortage(&pods, &[("app", app), ("sidecar", sidecar)], "requests.cpu=600m", want);
@@ -357,7 +354,7 @@ mod tests {
     #[case::enough_for_both(3, None)]
     #[case::for_two_of_three(
         4,
-        Some("at most 3 of 4 pods: together they ask for 300m more of requests.cpu, and it has 200m left")
+        Some("at most 3 of 4 pods: together they need 300m more of requests.cpu, and it has 200m left")
     )]
     fn decreases_free_capacity(#[case] count: usize, #[case] want: Option<&str>) {
         let pods =
@@ -411,12 +408,12 @@ mod tests {
     #[case::for_two_of_five(
         "requests.cpu=40m",
         "requests.cpu=150m",
-        "ResourceQuota team has room for 2 of 5 pods: together they ask for 100m more of requests.cpu, and it has 50m left"
+        "ResourceQuota team has capacity for 2 of 5 pods: together they need 100m more of requests.cpu, and it has 50m left"
     )]
     #[case::for_all_and_no_new_one(
         "requests.cpu=30m",
         "requests.cpu=160m",
-        "ResourceQuota team then has 10m of requests.cpu left, and a new pod asks for 20m: a rolling update has to wait"
+        "ResourceQuota team will have 10m of requests.cpu left, but a new pod needs 20m: a rolling update would stall"
     )]
     #[case::for_all("requests.cpu=30m", "requests.cpu=200m", "")]
     #[case::of_something_else("requests.cpu=40m", "limits.memory=1Gi", "")]
@@ -429,9 +426,9 @@ mod tests {
     }
 
     #[rstest]
-    #[case::it_shrinks("requests.cpu=10m", Some(0), true, Some("has no room"))]
-    #[case::and_has_a_raised_priority("requests.cpu=10m", Some(9), true, Some("ends them or has no room"))]
-    #[case::before_1_38("requests.cpu=10m", Some(9), false, Some("has no room"))]
+    #[case::it_shrinks("requests.cpu=10m", Some(0), true, Some("is Deferred"))]
+    #[case::and_has_a_raised_priority("requests.cpu=10m", Some(9), true, Some("preempts them or is Deferred"))]
+    #[case::before_1_38("requests.cpu=10m", Some(9), false, Some("is Deferred"))]
     #[case::it_grows("requests.cpu=30m", Some(9), true, None)]
     fn a_decrease_warns_about_rollback_capacity(
         #[case] target: &str,
@@ -441,7 +438,7 @@ mod tests {
     ) {
         let changes = five(target).changes();
         let changes = changes.into_iter().map(|change| Change { preempts_below, ..change }).collect::<Vec<_>>();
-        let said = "node n1 gets 50m of requests.cpu back; where others take it, a rollback ";
+        let said = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
         assert_eq!(way_back(&changes, can_preempt), want.map(|then| format!("{said}{then}")));
     }
 }

@@ -62,10 +62,12 @@ impl fmt::Display for Scaler {
 impl fmt::Display for Moved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.pods {
-            Some((now, then)) if now == then => write!(f, "at the present load it alone keeps {now} pods, as now"),
-            Some((now, then)) => write!(f, "at the present load it alone keeps about {then} pods instead of {now}"),
-            None if self.after > self.before => f.write_str("the same load keeps fewer pods"),
-            None => f.write_str("the same load keeps more pods"),
+            Some((now, then)) if now == then => write!(f, "at the current load this metric keeps {now} pods"),
+            Some((now, then)) => {
+                write!(f, "at the current load this metric scales to about {then} pods instead of {now}")
+            }
+            None if self.after > self.before => f.write_str("the same load scales to fewer pods"),
+            None => f.write_str("the same load scales to more pods"),
         }
     }
 }
@@ -151,24 +153,29 @@ mod tests {
 
     /// `app` goes from 100m to `cpu`; `log` stays at 100m.
     #[rstest]
-    #[case::all_containers_count(None, "300m", None, "160m 320m the same load keeps fewer pods")]
-    #[case::only_this_one(Some("app"), "250m", None, "80m 200m the same load keeps fewer pods")]
+    #[case::all_containers_count(None, "300m", None, "160m 320m the same load scales to fewer pods")]
+    #[case::only_this_one(Some("app"), "250m", None, "80m 200m the same load scales to fewer pods")]
     #[case::only_the_other_one(Some("log"), "250m", None, "")]
-    #[case::smaller(Some("app"), "50m", None, "80m 40m the same load keeps more pods")]
+    #[case::smaller(Some("app"), "50m", None, "80m 40m the same load scales to more pods")]
     #[case::at_its_target(
         Some("app"),
         "250m",
         Some(80),
-        "80m 200m at the present load it alone keeps about 2 pods instead of 5"
+        "80m 200m at the current load this metric scales to about 2 pods instead of 5"
     )]
     #[case::at_most(
         Some("app"),
         "10m",
         Some(80),
-        "80m 8m at the present load it alone keeps about 10 pods instead of 5"
+        "80m 8m at the current load this metric scales to about 10 pods instead of 5"
     )]
-    #[case::near_enough(Some("app"), "95m", Some(80), "80m 76m at the present load it alone keeps 5 pods, as now")]
-    #[case::idle(Some("app"), "50m", Some(2), "80m 40m at the present load it alone keeps about 1 pods instead of 5")]
+    #[case::near_enough(Some("app"), "95m", Some(80), "80m 76m at the current load this metric keeps 5 pods")]
+    #[case::idle(
+        Some("app"),
+        "50m",
+        Some(2),
+        "80m 40m at the current load this metric scales to about 1 pods instead of 5"
+    )]
     fn a_changed_request_shifts_the_target(
         #[case] container: Option<&str>,
         #[case] cpu: &str,

@@ -31,8 +31,8 @@ impl Facts {
         let why = node.and_then(|node| node.lacks(&pod.counts.after)).or_else(told)?;
         let others = if all.len() > 1 { format!(" (and {} more)", all.len() - 1) } else { String::new() };
         let then = match decided.policy.on_infeasible {
-            OnInfeasible::Fail => "the run would fail there and put every pod back",
-            OnInfeasible::Evict => "it would have to leave",
+            OnInfeasible::Fail => "the run would fail and roll back",
+            OnInfeasible::Evict => "it would be evicted",
         };
         Some(format!("pod {}{others} would be larger than the node ({why}): {then}", pod.name))
     }

@@ -239,7 +239,7 @@ impl Before<'_> {
             }
             Err(error @ StoreError::Forbidden { .. }) if depth == Depth::Plan => {
                 let unknown = Stored { record: Record::default(), version: Version::Absent };
-                Ok((unknown, vec![format!("it is not known whether the revision is denied: {error}")]))
+                Ok((unknown, vec![format!("cannot check whether the revision is denied: {error}")]))
             }
             Err(error) => Err(error),
         }
@@ -257,13 +257,13 @@ impl Before<'_> {
         let namespace = &workload.reference.namespace;
         let answers = join_all(asks.map(|(pods, resize)| async move {
             match self.dry_run(namespace, &resize).await {
-                ResizeAnswer::Forbidden { message } => {
-                    Err(NoFacts::Refused(Objection::new(message).hint("`kubectl kapr check` names each missing right")))
-                }
+                ResizeAnswer::Forbidden { message } => Err(NoFacts::Refused(
+                    Objection::new(message).hint("`kubectl kapr check` lists the missing permissions"),
+                )),
                 ResizeAnswer::TooMany { message, .. }
                 | ResizeAnswer::Busy { message }
                 | ResizeAnswer::Lost { message } => {
-                    let operation = "ask for a dry run of the resize".to_owned();
+                    let operation = "dry-run the resize".to_owned();
                     Err(NoFacts::Failure(Failure { operation, reason: message }))
                 }
                 answer => Ok(DryRun { pod: resize.name, pods, answer }),
@@ -296,7 +296,9 @@ impl Before<'_> {
             let drives = if is_served { rights_to(Mode::Drive) } else { Vec::new() };
             // Whether the cluster has eviction controllers only shows at the first eviction.
             if let Some(first) = self.missing(namespace, &drives).await?.first() {
-                facts.warnings.push(format!("evictions need controllers in the cluster: this process may not {first}"));
+                facts
+                    .warnings
+                    .push(format!("evictions require the cluster's eviction controllers: no permission to {first}"));
             }
         }
         if let Some((pod, _)) = facts.plan.eligible().find(|(_, eligible)| !eligible.restarts.is_empty()) {

@@ -31,7 +31,7 @@ impl Before<'_> {
     ) -> (Vec<Found>, BTreeSet<OversizedVolumes>) {
         let found = self.look_at_runtimes(workload, plan, pods, record).await;
         found.unwrap_or_else(|error| {
-            warnings.push(format!("it is not known whether a runtime has a memory limit of its own: {error}"));
+            warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
             Default::default()
         })
     }

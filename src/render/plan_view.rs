@@ -134,7 +134,7 @@ fn whole(plan: &Plan) -> BTreeSet<String> {
             }
             _ => format!("{key} {}", key.show(value)),
         });
-        format!("whole pod: {}", values.collect::<Vec<_>>().join(", "))
+        format!("pod-level: {}", values.collect::<Vec<_>>().join(", "))
     };
     changing.map(line).collect()
 }
@@ -243,7 +243,7 @@ fn sentences(pod: &PodPlan) -> Vec<(Kind, String)> {
             out.extend(
                 pod.one_way
                     .iter()
-                    .map(|one_way| (Kind::OneWay, format!("{one_way}; `rollout` takes it with --allow-one-way only"))),
+                    .map(|one_way| (Kind::OneWay, format!("{one_way}; `rollout` requires --allow-one-way"))),
             );
             out.extend(eligible.restarting().map(|sentence| (Kind::Restarts, sentence)));
             out.extend(eligible.concerns.iter().map(|c| (Kind::Concern(c.code()), c.to_string())));
@@ -293,13 +293,13 @@ fn beyond(view: &PlanView<'_>, page: &mut Page) {
     let safety = view.facts.safety.objections(&view.facts.record, view.decided);
     let neighbours = view.facts.of_neighbours(view.decided).into_iter().chain(safety);
     for (at, objection) in neighbours.chain(view.facts.of_cluster(view.decided)).enumerate() {
-        page.field(if at == 0 { "stops" } else { "" }, &text::clean(&objection.sentence));
+        page.field(if at == 0 { "blocked" } else { "" }, &text::clean(&objection.sentence));
     }
     for (at, note) in view.facts.notes(view.decided).iter().enumerate() {
         page.field(if at == 0 { "note" } else { "" }, &text::clean(note));
     }
     if let Some(sentence) = view.facts.way_back() {
-        page.field("way back", &text::clean(&sentence));
+        page.field("rollback", &text::clean(&sentence));
     }
 }
 
@@ -323,13 +323,13 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     // Pods that are too large for their node are also counted in its shortage.
     let deferred = view.facts.shortages().iter().map(Shortage::deferred).sum::<usize>().saturating_sub(too_large);
     if deferred > 0 {
-        doubts.push(format!("{deferred} without room now"));
+        doubts.push(format!("{deferred} without node capacity"));
     }
     let doubts = if doubts.is_empty() { String::new() } else { format!(" ({})", doubts.join(", ")) };
     let at_target = eligible - change - beyond - waiting;
     let mut line = format!("{change} to change{doubts}, {at_target} at target, {refused} refused");
     if waiting > 0 {
-        let _ = write!(line, ", {waiting} without what they ask for");
+        let _ = write!(line, ", {waiting} with a pending resize");
     }
     if beyond > 0 {
         let _ = write!(line, ", {beyond} in no step");

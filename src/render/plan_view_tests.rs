@@ -45,7 +45,7 @@ fn tables(#[case] name: &str, #[case] pods: usize, #[case] target: &[(&str, &str
 fn wide_has_every_pod_and_its_sentences() {
     let text = view(500, pictures::ONE, &[], |view| table(view, true, 80));
     assert_eq!(text.lines().filter(|line| line.starts_with("payments-")).count(), 500);
-    assert!(text.contains("HorizontalPodAutoscaler \"payments\" aims at 80% of requests.cpu"), "{text}");
+    assert!(text.contains("HorizontalPodAutoscaler \"payments\" targets 80% of requests.cpu"), "{text}");
 }
 
 #[test]

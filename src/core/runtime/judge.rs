@@ -60,7 +60,7 @@ impl Found {
     fn heap(&self) -> String {
         match self.heap.runtime {
             Some(runtime) => format!("{} of {runtime}", runtime.grows()),
-            None => "the heap of a runtime in it".to_owned(),
+            None => "a runtime's heap".to_owned(),
         }
     }
 
@@ -85,13 +85,13 @@ impl Found {
         let (Most::Bytes(heap) | Most::OfLimit(heap)) = self.heap.most else { return None };
         let (after, most) = Key::LimitsMemory.show_both(self.after, heap);
         let sentence = format!(
-            "{workload}: container {} would have limits.memory {after}, and {} may grow to {most} ({})",
+            "{workload}: container {} would have limits.memory {after}, but {} may grow to {most} ({})",
             self.container,
             self.heap(),
             self.setting()
         );
-        let hint = "or more, or give the runtime less first: it reads that when it starts";
-        let hint = format!("ask for {} {hint}", enough(heap));
+        let hint = "or more, or lower the runtime's setting first, which needs a restart";
+        let hint = format!("set the limit to {} {hint}", enough(heap));
         Some(Objection::new(sentence).hint(hint))
     }
 
@@ -126,13 +126,13 @@ impl Found {
         let (shown, enough) = (Key::LimitsMemory.show(most), enough(most));
         let stands = match self.verdict() {
             Verdict::TooSmall => Some("is below"),
-            Verdict::Tight => Some("leaves little beside"),
+            Verdict::Tight => Some("leaves little headroom above"),
             Verdict::Fits | Verdict::Unknown => None,
         };
         let tight = stands.map(|stands| {
             format!(
                 "container {container}: limits.memory {limit} {stands} {heap}, which may grow to {shown} ({setting}): with less than \
-                 {enough} it may be killed for memory"
+                 {enough} it may be OOM-killed"
             )
         });
         let grows = self.before.is_some_and(|before| before < *after) && most < *after;
@@ -141,7 +141,7 @@ impl Found {
         let stays = self.heap.runtime.filter(|_| stays).map(|runtime| {
             let grows = runtime.grows();
             format!(
-                "container {container}: {runtime} read its limit at start and will not use more: {grows} ends at {shown} ({setting})"
+                "container {container}: {runtime} read its limit at startup and will not use the increase: {grows} stays at {shown} ({setting})"
             )
         });
         tight.into_iter().chain(stays).collect()

@@ -60,7 +60,7 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     run(&["evict", "deploy/web", "--off-target", "--yes"]).refused(
         7,
         &[
-            "deployment/web is paused: an evicted pod would come back from the template before",
+            "deployment/web is paused: an evicted pod would be recreated from an older template",
             "kubectl rollout resume deployment/web -n shop",
         ],
     );

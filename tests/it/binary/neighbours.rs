@@ -75,8 +75,7 @@ async fn an_explicit_value_warns_about_the_hpa_target() {
         assert_eq!(plan["target"], json!({"app": {"requests": {"cpu": "250m"}}}));
         plan["pods"][0]["concerns"].clone()
     };
-    let message = "HorizontalPodAutoscaler \"keda-hpa-web\" aims at 80% of requests.cpu: 80m for each pod now, 200m then; at \
-                   the present load it alone keeps about 2 pods instead of 5";
+    let message = "HorizontalPodAutoscaler \"keda-hpa-web\" targets 80% of requests.cpu: 80m per pod now, 200m after the resize; at the current load this metric scales to about 2 pods instead of 5";
     assert_eq!(
         concerns(),
         json!([{
@@ -159,7 +158,7 @@ async fn a_node_autoscaler_is_reported_once() {
     cluster.sandbox.apply_yaml(&status(&now)).await.unwrap();
     let told = |who: &str| {
         json!([format!(
-            "{who} adds and removes nodes here: a pod that comes back on another node has app: requests.cpu 100m from the \
+            "{who} manages this cluster's nodes: a rescheduled pod gets app: requests.cpu 100m from the \
              template, not these values; --persist=adopt keeps them"
         )])
     };

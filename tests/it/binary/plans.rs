@@ -10,7 +10,7 @@ async fn a_forgotten_percent_sign_and_a_full_node_are_seen_before_the_run() {
     let doubts = [
         "step 10 means 10 pods, and 3 are eligible; did you mean 10%?",
         "a one-pod step is added first",
-        "has room for at most 2 of 3 pods",
+        "has capacity for at most 2 of 3 pods",
     ];
     let wanted = ["deploy/web", "--set=app=requests.cpu=6", "--steps=10,50"];
     let planned = run(&[&["plan"], &wanted[..]].concat());

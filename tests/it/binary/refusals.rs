@@ -24,12 +24,12 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
     let cluster = started_with(&desk, options).await;
 
     let words =
-        ["container app would have limits.memory 64Mi, and the heap of the JVM may grow to 100Mi", "125Mi or more"];
+        ["container app would have limits.memory 64Mi, but the heap of the JVM may grow to 100Mi", "125Mi or more"];
     let refused = run(&desk, "rollout", "64Mi", &["--yes"]);
     refused.refused(7, &words);
     let planned = run(&desk, "plan", "64Mi", &["--exit-code"]);
     assert_eq!(planned.code, Some(7), "{planned:?}");
-    assert!(planned.stdout.contains("stops      deployment/web: container app would have"), "{}", planned.stdout);
+    assert!(planned.stdout.contains("blocked    deployment/web: container app would have"), "{}", planned.stdout);
 
     let shown = run(&desk, "plan", "120Mi", &["-o", "json"]);
     let plan: Value = serde_json::from_str(&shown.stdout).unwrap();
@@ -51,7 +51,7 @@ async fn a_raised_limit_does_not_grow_the_heap() {
     let cluster = started_with(&desk, "        args: [\"--max-old-space-size=64\"]\n").await;
     let planned = run(&desk, "plan", "256Mi", &["-o", "json"]);
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
-    let want = "container app: Node.js read its limit at start and will not use more: the heap ends at 64Mi \
+    let want = "container app: Node.js read its limit at startup and will not use the increase: the heap stays at 64Mi \
                 (--max-old-space-size)";
     assert_eq!(plan["notes"], json!([want]));
     cluster.is_untouched();
@@ -103,7 +103,7 @@ async fn an_operator_owned_workload_is_refused() {
     run(&["rollout", "deploy/web", set, "--yes"]).refused(7, &words);
     run(&["rollout", "deploy/web", set, "--yes", "--persist=adopt"]).refused(7, &words);
     let planned = run(&["plan", "deploy/web", set]);
-    assert!(planned.stdout.contains("stops      deployment/web belongs to Pooler hello"), "{}", planned.stdout);
+    assert!(planned.stdout.contains("blocked    deployment/web belongs to Pooler hello"), "{}", planned.stdout);
     let plan: Value = serde_json::from_str(&run(&["plan", "deploy/web", set, "-o", "json"]).stdout).unwrap();
     assert_eq!(plan["owner"]["writes"]["by"], "CloudNativePG");
     // kapr does not support this kind.

@@ -27,7 +27,7 @@ async fn defaulted_values_follow_a_resize_and_its_rollback() {
     is("100m");
 
     let planned = run(&["plan", "--set=app=requests.cpu=150m"]);
-    let told = "whole pod: requests.cpu 100m → 150m, requests.memory 64Mi, limits.memory 256Mi\n";
+    let told = "pod-level: requests.cpu 100m → 150m, requests.memory 64Mi, limits.memory 256Mi\n";
     assert!(planned.stdout.contains(told), "{}", planned.stdout);
     let fast = ["--yes", "--steps=1,100%", "--pause=0s", "--min-ready=0s"];
     for cpu in ["150m", "50m"] {
@@ -53,18 +53,18 @@ async fn template_values_are_kept_and_bound_the_resize() {
     rollout("--set=app=limits.memory=512Mi").refused(
         7,
         &[
-            "container \"app\" would have limits.memory 512Mi, and the pod as a whole has limits.memory 256Mi",
+            "container \"app\" would have limits.memory 512Mi, but the pod-level value is limits.memory 256Mi",
             "or raise spec.resources.limits.memory in its template",
         ],
     );
     rollout("--set=app=requests.cpu=250m").refused(
         7,
-        &["would need requests.cpu 250m for all of its containers, and the pod as a whole has requests.cpu 200m"],
+        &["would need requests.cpu 250m for all of its containers, but the pod-level value is requests.cpu 200m"],
     );
     cluster.is_untouched();
     let before = own(&cluster);
     let ran = rollout("--set=app=requests.cpu=50m");
     assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-    assert!(ran.stderr.contains("its node goes on counting requests.cpu=200m"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("the scheduler still counts the pod-level requests.cpu=200m"), "{}", ran.stderr);
     assert_eq!(own(&cluster), before);
 }

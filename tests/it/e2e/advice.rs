@@ -79,7 +79,7 @@ fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) 
     let refused = place.kapr(&["plan", "-f", path.to_str().unwrap()]).expect(7);
     assert!(refused.stderr.contains("scales deployment/web on all that"), "{}", refused.stderr);
     let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=60m"]).expect(0);
-    let told = "aims at 50% of requests.cpu of container \"app\": 10m for each pod now, 30m then";
+    let told = "targets 50% of requests.cpu of container \"app\": 10m per pod now, 30m after the resize";
     assert!(planned.stdout.contains(told), "{}", planned.stdout);
 }
 

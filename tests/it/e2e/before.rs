@@ -28,7 +28,7 @@ fn fractional_bytes_are_refused_until_rounded(#[values(V1_38)] version: Version)
     place.start(&with_resources("web", 2, resources), 2);
     let refused = place.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
     let whole = "app=requests.memory=33554433,limits.memory=67108865";
-    assert!(refused.stderr.contains(&format!("no resize ends: name {whole} too")), "{}", refused.stderr);
+    assert!(refused.stderr.contains(&format!("no resize can complete: also set {whole}")), "{}", refused.stderr);
     assert_untouched(&place, "web");
 
     place.rollout("web", &format!("{whole},requests.cpu=25m"), &["--steps=100%"]).expect(0);
@@ -49,7 +49,7 @@ fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
     wait_for("the quota to count the pods", || {
         (place.get(&["resourcequota/team"])["status"]["used"]["requests.cpu"] == "100m").then_some(())
     });
-    let room = "ResourceQuota team has room for 2 of 5 pods";
+    let room = "ResourceQuota team has capacity for 2 of 5 pods";
     let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=40m"]).expect(0);
     assert!(planned.stdout.contains(room), "{}", planned.stdout);
     let refused = place.rollout("web", "app=requests.cpu=40m", &[]).expect(7);

@@ -22,11 +22,11 @@ fn a_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Version) {
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);
 
     let grown = place.rollout("web", "app=limits.memory=600Mi", &["--steps=100%"]).expect(0);
-    let stays = "the JVM read its limit at start and will not use more: the heap ends at 300Mi";
+    let stays = "the JVM read its limit at startup and will not use the increase: the heap stays at 300Mi";
     assert!(grown.stderr.contains(stays), "{}", grown.stderr);
     let refused = place.rollout("web", "app=limits.memory=280Mi", &[]).expect(7);
     assert!(
-        refused.stderr.contains("limits.memory 280Mi, and the heap of the JVM may grow to 300Mi"),
+        refused.stderr.contains("limits.memory 280Mi, but the heap of the JVM may grow to 300Mi"),
         "{}",
         refused.stderr
     );

@@ -72,7 +72,7 @@ fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38)] version: Ve
     });
     // The quota fits the resized pod, but not a surge pod as well.
     let refused = place.rollout("web", "app=requests.cpu=40m", &[TEMPLATE]).expect(7);
-    assert!(refused.stderr.contains("its next pods would be refused"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("new pods would be rejected"), "{}", refused.stderr);
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
 }
 

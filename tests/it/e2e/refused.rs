@@ -35,7 +35,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
     // The denial persists: a retry is refused with the original evidence.
     let again = place.rollout("web", HUGE, &[]).expect(7);
     // The quantities are formatted for reading.
-    for evidence in ["denied", "infeasible", "500 wanted", &revision.to_string(), "kubectl kapr allow"] {
+    for evidence in ["denied", "infeasible", "500 requested", &revision.to_string(), "kubectl kapr allow"] {
         assert!(again.stderr.to_lowercase().contains(evidence), "no {evidence:?} in {}", again.stderr);
     }
     // After `allow`, the revision runs again.
@@ -134,7 +134,7 @@ fn the_role_edit_alone_lacks_the_resize(#[values(V1_38)] version: Version) {
     // The printed manifest is sufficient.
     let yaml = refused.stderr.split_once("grant it with:\n").unwrap().1;
     place.try_kubectl(&["apply", "-f", "-"], yaml).unwrap();
-    super::wait_for("the right", || {
+    super::wait_for("the permission", || {
         place.try_kubectl(&["auth", "can-i", "patch", "pods", "--subresource=resize", "--as=eve"], "").ok()
     });
     place.rollout("web", "app=requests.cpu=25m", &["--as=eve", "--steps=100%"]).expect(0);

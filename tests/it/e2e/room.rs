@@ -80,14 +80,14 @@ fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] 
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!("700m");
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);
-    let way_back = "node localhost gets 1350m of requests.cpu back; where others take it, a rollback has no room";
+    let way_back = "node localhost: the resize frees 1350m of requests.cpu; if other pods take that capacity, a rollback is Deferred";
     let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=25m"]).expect(0);
     assert!(planned.stdout.contains(way_back), "{}", planned.stdout);
     place.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--deferred-timeout=3s"]).expect(0);
 
     place.start(&blocker("1400m"), 1);
     let undone = place.kapr(&["rollback", "deploy/web", "--yes"]).expect(4);
-    assert!(undone.stderr.contains("node localhost has room for none of 2 pods"), "{}", undone.stderr);
+    assert!(undone.stderr.contains("node localhost has capacity for none of 2 pods"), "{}", undone.stderr);
     assert!(place.pods("web").iter().all(|pod| undone.stderr.contains(&pod.name)), "{}", undone.stderr);
     // A pending resize would block new pods from the node.
     place.assert_all_at("web", "requests.cpu", "25m");
