@@ -13,6 +13,7 @@ use crate::core::objection::Objection;
 use crate::core::status::command;
 use crate::engine::before::NoFacts;
 use crate::engine::{EngineError, Failed, HoldError};
+use crate::render::preflight_error;
 use crate::render::text::{clean, flow};
 use crate::repository::git::GitError;
 use crate::repository::place::Unplaced;
@@ -136,8 +137,8 @@ impl From<StoreError> for CommandError {
 
 impl From<Objection> for CommandError {
     fn from(objection: Objection) -> Self {
-        let Objection { sentence, hints, block } = objection;
-        Self { hints, block, ..Self::refused(sentence) }
+        let (hints, block) = (preflight_error::hints(&objection), preflight_error::manifest(&objection));
+        Self { hints, block, ..Self::refused(objection.to_string()) }
     }
 }
 

@@ -82,8 +82,8 @@ impl KubeCluster {
     ) -> kube::Result<Response> {
         // Checked again, because `resume` has no preflight.
         let context = self.read_trial_context(workload).await?;
-        if let Some(refusal) = context.refusal(workload, values) {
-            return Ok(Response::Rejected(refusal.sentence));
+        if let Some(blocker) = context.blocker(workload.kind, values) {
+            return Ok(Response::Rejected(blocker.message(workload)));
         }
         let Some(pod) = manifest(workload, &context.workload, values, deadline) else {
             return Ok(Response::Rejected(format!("cannot parse the pod template of {workload}")));

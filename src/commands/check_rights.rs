@@ -4,7 +4,8 @@ use super::check::{Check, Group};
 use crate::cluster::connect::Connection;
 use crate::cluster::rights::{Purpose, Right, missing_rights, rights_for};
 use crate::cluster::version::{namespace_exists, served_versions};
-use crate::core::objection::{Objection, no_namespace};
+use crate::core::objection::Objection;
+use crate::render::preflight_error;
 
 /// Checks that the namespace exists, because cluster-wide permissions also pass for one that does not.
 ///
@@ -16,8 +17,8 @@ pub(super) async fn namespace_check(connection: &Connection) -> Option<Check> {
         Ok(None) => None,
         Ok(Some(true)) => Some(Check::pass(ID, format!("namespace {namespace} exists"))),
         Ok(Some(false)) => {
-            let Objection { sentence, hints, .. } = no_namespace(namespace);
-            Some(Check::fail(ID, sentence, hints.concat()))
+            let error = Objection::NamespaceNotFound(namespace.clone());
+            Some(Check::fail(ID, error.to_string(), preflight_error::hints(&error).concat()))
         }
         Err(failure) => Some(Check::warn(ID, failure.to_string(), "cannot verify that the namespace exists")),
     }

@@ -167,7 +167,7 @@ async fn item(args: &CommitArgs, session: &Session, workload: &WorkloadRef, reco
         if !args.allow_unhealthy {
             return Err(refusal.into());
         }
-        warn(&[refusal.sentence]);
+        warn(&[refusal.to_string()]);
     }
     let proof = Proof::new(workload, &run, record, &unhealthy);
     let found = leave_injected_out(session, &mut recommendation).await?;

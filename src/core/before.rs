@@ -12,21 +12,20 @@ use super::canary;
 use super::journal::{Denial, Entry, Record, RunStarted};
 use super::kept;
 use super::node_scaler::NodeScaler;
-use super::objection::{Objection, lack_of};
+use super::objection::Objection;
 use super::oom_denials;
 use super::past::{Found, Risk};
 use super::persist::{self, Persist, Template, owner};
 use super::plan::Plan;
 use super::policy::Policy;
-use super::preemption::{self, lasting_shortages};
+use super::preemption::{self, Preemption, lasting_shortages};
 use super::recommendation::Recommendation;
 use super::refusal::Refusal;
-use super::resources::{ContainerResources, set_flags};
+use super::resources::ContainerResources;
 use super::revision::Revision;
-use super::rollout::observation::ResizeAnswer;
+use super::rollout::observation::{Budget, ResizeAnswer};
 use super::room::{NodeRoom, QuotaRoom, Shortage, full_after, over_quota, way_back};
 use super::runtime;
-use super::status::command;
 use super::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
 /// A recommendation with resolved settings: flags override the file, and the file overrides the defaults.
@@ -128,7 +127,22 @@ impl Facts {
 
     /// Whether a new run would start, as opposed to resuming one.
     pub fn begins(&self, decided: &Decided) -> bool {
-        self.has_work(decided) && !matches!(self.admission(decided), Admission::Continue(_))
+        self.has_work(decided) && !self.is_resumed(decided)
+    }
+
+    /// Whether a run of this revision is active. It passed preflight when it started.
+    pub fn is_resumed(&self, decided: &Decided) -> bool {
+        matches!(self.admission(decided), Admission::Continue(_))
+    }
+
+    /// Whether to check that the template can be adopted. If an interrupted run has paused the workload, the new run releases it.
+    pub fn needs_adopt_check(&self, decided: &Decided) -> bool {
+        decided.policy.persist == Persist::Adopt && self.record.active().is_none_or(|run| run.adoption.is_none())
+    }
+
+    /// A pod that the resize would restart, which requires its PodDisruptionBudget to allow that.
+    pub fn restarting_pod(&self) -> Option<Box<str>> {
+        self.plan.eligible().find(|(_, eligible)| !eligible.restarts.is_empty()).map(|(pod, _)| pod.name.clone())
     }
 
     /// Whether a run would do anything.
@@ -168,14 +182,13 @@ impl Facts {
         }
         if self.has_work(decided) {
             all.extend(self.of_cluster(decided));
-            all.extend(self.refused().next().map(|(answer, refusal)| {
-                let set = set_flags(decided.recommendation.containers());
-                Objection::new(format!("pod {}: {refusal}", answer.pod)).hint(format!(
-                    "nothing was changed; for the result of every pod: {}{set}",
-                    command("plan", reference)
-                ))
+            all.extend(self.refused().next().map(|(dry_run, reason)| Objection::DryRunRejected {
+                workload: reference.clone(),
+                target: decided.recommendation.containers().clone(),
+                pod: dry_run.pod.clone(),
+                reason: Box::new(reason),
             }));
-            all.extend(self.lacks.iter().map(lack_of));
+            all.extend(self.lacks.iter().cloned().map(Box::new).map(Objection::MissingPermissions));
             all.extend(self.of_last_step(decided));
             all.extend(self.next_pods.as_ref().and_then(|next| of_next_pods(reference, next)));
             all.extend(self.metrics.as_ref().err().cloned());
@@ -187,31 +200,26 @@ impl Facts {
     fn of_past(&self, decided: &Decided) -> impl Iterator<Item = Objection> {
         let found = self.past.iter().filter(|_| decided.policy.require_history.is_some());
         found.filter(|found| found.risk() >= Risk::Unknown).filter_map(|found| {
-            let (_, sentence) = found.sentences().into_iter().next()?;
-            let objection =
-                Objection::new(format!("{}, container {}: {sentence}", self.workload.reference, found.container));
-            Some(objection.hint(if found.risk() == Risk::Memory {
-                "choose a higher limit, or omit --require-history (requireHistory in a file) to test it on a canary"
-            } else {
-                "omit --require-history (requireHistory in a file) to test the values on a canary"
-            }))
+            Some(Objection::HistoryRisk {
+                workload: self.workload.reference.clone(),
+                container: found.container.clone(),
+                finding: found.sentences().into_iter().next()?.1,
+                exceeds_memory_limit: found.risk() == Risk::Memory,
+            })
         })
     }
 
     /// `adopt` changes the template of all pods, so the last step must include them all.
     fn of_last_step(&self, decided: &Decided) -> Option<Objection> {
-        let all = self.plan.eligible().count();
-        let taken = decided.policy.steps.shares().last().map_or(all, |share| share.of(all));
-        let is_short = decided.policy.persist == Persist::Adopt && taken < all;
-        is_short.then(|| {
-            let sentence = format!("--persist=adopt requires all pods, but the last step selects {taken} of {all}");
-            Objection::new(sentence).hint("end --steps with 100%")
-        })
+        let eligible = self.plan.eligible().count();
+        let selected = decided.policy.steps.shares().last().map_or(eligible, |share| share.of(eligible));
+        let is_incomplete = decided.policy.persist == Persist::Adopt && selected < eligible;
+        is_incomplete.then_some(Objection::LastStepIncomplete { selected, eligible })
     }
 
     /// Conflicts with operators, Argo Rollouts, runtimes and usage history. A resumed run is not checked again.
     pub fn of_neighbours(&self, decided: &Decided) -> Vec<Objection> {
-        let begins = !matches!(self.admission(decided), Admission::Continue(_));
+        let begins = !self.is_resumed(decided);
         let has_work = self.has_work(decided) || self.plan.pods.is_empty();
         let of_runtimes = runtime::objections(&self.runtimes, &self.workload.reference);
         let reference = &self.workload.reference;
@@ -224,21 +232,17 @@ impl Facts {
     /// Quota, preemption and eviction errors, which a dry run of single pods does not reveal.
     pub fn of_cluster(&self, decided: &Decided) -> Vec<Objection> {
         let reference = &self.workload.reference;
-        let quota = over_quota(&self.plan.changes(), &self.quotas).into_iter().next().map(|shortage| {
-            Objection::new(format!("{reference}: {shortage}"))
-                .hint("lower the values, select fewer pods with --steps, or raise the quota")
-        });
+        let quota = over_quota(&self.plan.changes(), &self.quotas).into_iter().next().map(Box::new);
+        let quota = quota.map(|shortage| Objection::QuotaExceeded { workload: reference.clone(), shortage });
         let preemption = self.preemption().filter(|_| !decided.policy.allow_preemption);
-        let preemption = preemption.map(|sentence| {
-            Objection::new(sentence).hint("lower the request, free capacity on the node, or pass --allow-preemption")
-        });
+        let preemption = preemption.map(|victims| Objection::WouldPreempt { workload: reference.clone(), victims });
         [quota, preemption, self.of_evictions(decided)].into_iter().flatten().collect()
     }
 
-    /// The pods that the scheduler would preempt, as a message.
-    fn preemption(&self) -> Option<String> {
+    /// The pods that the scheduler would preempt, if any.
+    fn preemption(&self) -> Option<Preemption> {
         let judged = self.ends_others().then(|| preemption::judge(&self.plan.changes(), &self.nodes));
-        judged?.told(&self.workload.reference)
+        judged.filter(|victims| *victims != Preemption::Nobody)
     }
 
     /// Whether the scheduler preempts pods for a resize.
@@ -249,6 +253,7 @@ impl Facts {
     /// Warnings about the run's consequences.
     pub fn notes(&self, decided: &Decided) -> Vec<String> {
         let preemption = self.preemption().filter(|_| decided.policy.allow_preemption);
+        let preemption = preemption.and_then(|victims| victims.told(&self.workload.reference));
         let full = full_after(&self.plan.changes(), &self.quotas, &self.workload.template);
         let begins = self.begins(decided);
         let target = decided.recommendation.containers();
@@ -336,27 +341,17 @@ impl Facts {
     /// An evicted pod is recreated from the template, so eviction only helps if the template has the values.
     fn of_evictions(&self, decided: &Decided) -> Option<Objection> {
         let reference = &self.workload.reference;
-        if decided.policy.evicts() && reference.kind == WorkloadKind::DaemonSet {
-            let sentence = format!(
-                "an evicted pod of {reference} would be recreated on the same node, which still lacks capacity"
-            );
-            return Some(Objection::new(sentence).hint("omit --on-infeasible=evict and --on-deferred=evict"));
+        if !decided.policy.evicts() {
+            None
+        } else if reference.kind == WorkloadKind::DaemonSet {
+            Some(Objection::EvictsDaemonSetPod(reference.clone()))
+        } else if reference.kind == WorkloadKind::Job {
+            Some(Objection::EvictsJobPod(reference.clone()))
+        } else if self.workload.new_pods_have(decided.recommendation.containers()) {
+            None
+        } else {
+            old_template(&self.workload).or_else(|| Some(Objection::TemplateLacksValues(reference.clone())))
         }
-        if decided.policy.evicts() && reference.kind == WorkloadKind::Job {
-            let sentence = format!("an evicted pod counts as failed for {reference}, and its work restarts");
-            return Some(Objection::new(sentence).hint("omit --on-infeasible=evict and --on-deferred=evict"));
-        }
-        if !decided.policy.evicts() || self.workload.new_pods_have(decided.recommendation.containers()) {
-            return None;
-        }
-        Some(old_template(&self.workload).unwrap_or_else(|| {
-            let sentence = format!(
-                "the template of {reference} does not have the new values: an evicted pod would be recreated without them"
-            );
-            Objection::new(sentence).hint(
-                "put the values into the template first, or omit --on-infeasible=evict and --on-deferred=evict",
-            )
-        }))
     }
 
     /// The analysis settings. A resumed run keeps its own, but reaches Prometheus as this invocation specifies.
@@ -400,87 +395,51 @@ pub fn first_entries(record: &Record, workload: &WorkloadRef, start: &RunStarted
 }
 
 fn denied(denial: &Denial, workload: &WorkloadRef, revision: &Revision, target: &ContainerResources) -> Objection {
-    let when = denial.at.strftime("%Y-%m-%d %H:%M:%SZ");
-    let sentence = format!(
-        "revision {revision} is denied on {workload}: run {} by {} failed at {when}: {}",
-        denial.run, denial.by, denial.cause
-    );
-    let objection = Objection::new(sentence)
-        .hint(format!("kubectl kapr history {workload} -n {} --run {}", workload.namespace, denial.run));
-    if denial.cause.is_pinned() {
-        // No second try helps: only pods that are born with the values have them.
-        let set = set_flags(target);
-        return objection
-            .hint("such pods cannot be resized in place: put the values into the template, which replaces them")
-            .hint(format!("{}{set}", command("export", workload)));
-    }
-    objection.hint(format!("to try it again: kubectl kapr allow {workload} {revision} -n {}", workload.namespace))
+    let denial = Box::new(Denial { target: target.clone(), ..denial.clone() });
+    Objection::Denied { workload: workload.clone(), revision: revision.clone(), denial }
 }
 
 /// A plan that has no eligible pod or cannot be rolled back.
 fn of_plan(plan: &Plan, decided: &Decided) -> Option<Objection> {
-    let workload = &decided.recommendation.workload;
     if plan.eligible().next().is_none() {
-        let sentence = match plan.pods.len() {
-            0 => format!("{workload} has no pods: nothing to validate the recommendation on"),
-            1 => format!("the one pod of {workload} is not eligible"),
-            n => format!("none of the {n} pods of {workload} is eligible"),
-        };
-        let mut alike = BTreeMap::<String, Vec<&str>>::new();
-        for (pod, refusal) in plan.refused() {
-            alike.entry(refusal.to_string()).or_default().push(&pod.name);
+        let mut reasons = BTreeMap::new();
+        for (pod, reason) in plan.refused() {
+            reasons.entry(reason.to_string()).or_insert_with(|| (pod.name.clone(), 0, reason.clone())).1 += 1;
         }
-        let why = alike.iter().take(5).map(|(why, pods)| match pods.len() {
-            1 => format!("pod {} {why}", pods[0]),
-            n => format!("pod {} (and {} like it) {why}", pods[0], n - 1),
-        });
-        let why = why.collect::<Vec<_>>();
-        // Whoever reads the first sentence alone has the reason then.
-        return Some(match &why[..] {
-            [one] => Objection::new(format!("{sentence}: {one}")),
-            _ => why.into_iter().fold(Objection::new(sentence), Objection::hint),
-        });
+        let workload = decided.recommendation.workload.clone();
+        return Some(Objection::NoEligiblePods { workload, reasons: reasons.into_values().collect() });
     }
-    let one_way = plan.one_way();
-    let first = one_way.first().filter(|_| !decided.policy.allow_one_way)?;
-    Some(
-        Objection::new(first.to_string())
-            .hint("a rollback could not restore the pods; pass --allow-one-way to continue"),
-    )
+    plan.one_way().pop_first().filter(|_| !decided.policy.allow_one_way).cloned().map(Objection::Irreversible)
 }
 
 /// Whether the workload supports persistence, and whether new pods would be admitted with the values.
 fn of_next_pods(workload: &WorkloadRef, next: &NextPods) -> Option<Objection> {
     if let Some(reason) = persist::refusal(workload.kind, &next.template) {
-        return Some(Objection::new(format!("{workload} cannot be persisted: {reason}")));
+        return Some(Objection::NotPersistable { workload: workload.clone(), reason: reason.to_string() });
     }
     if let Some(unfit) = &next.unfit {
-        let mut objection = unfit.clone();
-        objection.hints.insert(0, "omit --persist=adopt to validate the values without persisting them".to_owned());
-        return Some(objection);
+        return Some(Objection::NotAdoptable(Box::new(unfit.clone())));
     }
-    let reason = next.refused.as_ref()?;
-    let sentence = format!("{workload} cannot be persisted: new pods would be rejected: {reason}");
-    Some(Objection::new(sentence).hint("without --persist only the running pods get the values"))
+    Some(Objection::NewPodsRejected { workload: workload.clone(), message: next.refused.clone()? })
 }
 
 /// The error if an evicted pod could be recreated from an older template.
 pub fn old_template(workload: &WorkloadView) -> Option<Objection> {
-    let reference = &workload.reference;
-    let namespace = &reference.namespace;
-    let (why, next) = match reference.kind {
-        WorkloadKind::StatefulSet => {
-            let patch = r#"{"spec":{"updateStrategy":{"rollingUpdate":{"partition":0}}}}"#;
-            let next = format!("to give all pods the template: kubectl patch {reference} -n {namespace} -p '{patch}'");
-            ("has a rolling update partition", next)
-        }
-        WorkloadKind::Rollout => ("is paused, or in the middle of an update", canary::look(reference)),
-        WorkloadKind::Deployment | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
-            ("is paused", format!("kubectl rollout resume {reference} -n {namespace}"))
-        }
-    };
-    let sentence = format!("{reference} {why}: an evicted pod would be recreated from an older template");
-    workload.is_paused.then(|| Objection::new(sentence).hint(next))
+    workload.is_paused.then(|| Objection::TemplateNotRolledOut(workload.reference.clone()))
+}
+
+/// The error if the budget can never allow the pod's restart.
+pub fn restart_blocked(pod: Box<str>, budget: &Budget) -> Option<Objection> {
+    budget.hopeless().map(|reason| Objection::RestartBlocked { pod, reason })
+}
+
+/// Whether persisting through admission policies with these settings needs permissions on `resource`.
+pub fn persistence_uses(policy: &Policy, kind: WorkloadKind, resource: &str, is_namespaced: bool) -> bool {
+    match resource {
+        "pods" => policy.persist == Persist::Pods,
+        _ if resource.starts_with("validating") => policy.persist_warn,
+        _ => !is_namespaced || resource.strip_suffix('s') == Some(kind.singular()),
+    }
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ fn known(kind: WorkloadKind, before: &str, target: &str, change: impl Fn(&mut De
 }
 
 fn first(facts: &Facts, decided: &Decided) -> String {
-    facts.objections(decided).first().map(|objection| objection.sentence.clone()).unwrap_or_default()
+    facts.objections(decided).first().map(ToString::to_string).unwrap_or_default()
 }
 
 #[test]
@@ -90,21 +90,15 @@ fn preemption_requires_the_flag(#[case] minor: u32, #[case] allowed: bool, #[cas
     assert_eq!(facts.notes(&decided).len(), usize::from(allowed));
 }
 
-/// Only new pods get exclusive CPUs, so retrying cannot help there.
-#[rstest]
-#[case::the_node_is_too_small("Node didn't have enough capacity: cpu", "to try it again: kubectl kapr allow")]
-#[case::the_cpu_manager_is_static(
-    "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"",
-    "kubectl kapr export deployment/api -n shop --set app=requests.cpu=40m"
-)]
-fn a_denial_suggests_the_next_step(#[case] message: &str, #[case] want: &str) {
+#[test]
+fn a_denied_revision_is_refused() {
     let (mut facts, decided) = known(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     let target = decided.recommendation.containers().clone();
-    let cause = Cause::Infeasible { pod: "web-0".into(), message: message.into() };
+    let cause = Cause::Infeasible { pod: "web-0".into(), message: String::new() };
     let denial = Denial { run: 1, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target };
-    facts.record.folded.denied.insert(decided.revision().full().to_owned(), denial);
-    let hints = facts.objections(&decided).remove(0).hints;
-    assert!(hints.last().unwrap().starts_with(want), "{hints:?}");
+    facts.record.folded.denied.insert(decided.revision().full().to_owned(), denial.clone());
+    let (workload, revision) = (facts.workload.reference.clone(), decided.revision());
+    assert_eq!(facts.objections(&decided), [Objection::Denied { workload, revision, denial: Box::new(denial) }]);
 }
 
 #[test]

@@ -1,83 +1,133 @@
-//! Why a command may not begin: a sentence that names the object, and what to do next. Nothing was changed.
+//! Preflight errors: why a command may not start. Nothing has been changed. `render` has their messages and hints.
 
-use super::before::{Lack, LackOf};
-use super::status::command;
+use super::before::Lack;
+use super::evidence::recheck::UnhealthyPod;
+use super::journal::Denial;
+use super::preemption::Preemption;
+use super::refusal::Refusal;
+use super::resources::ContainerResources;
+use super::reversibility::OneWay;
+use super::revision::Revision;
+use super::room::Shortage;
+use super::runtime;
+use super::startup::preflight::TrialBlocker;
 use super::workload::WorkloadRef;
 
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Objection {
-    pub sentence: String,
-    pub hints: Vec<String>,
-    /// Printed as it is: something to copy.
-    pub block: Option<String>,
+#[derive(Clone, PartialEq, Debug)]
+pub enum Objection {
+    NamespaceNotFound(String),
+    WorkloadNotFound(WorkloadRef),
+    MissingPermissions(Box<Lack>),
+    /// RBAC rejected the dry run, with this message.
+    ResizeForbidden(String),
+    Denied {
+        workload: WorkloadRef,
+        revision: Revision,
+        denial: Box<Denial>,
+    },
+    /// `reasons` has the first pod and the number of pods for each distinct reason.
+    NoEligiblePods {
+        workload: WorkloadRef,
+        reasons: Vec<(Box<str>, usize, Refusal)>,
+    },
+    Irreversible(OneWay),
+    DryRunRejected {
+        workload: WorkloadRef,
+        target: ContainerResources,
+        pod: Box<str>,
+        reason: Box<Refusal>,
+    },
+    QuotaExceeded {
+        workload: WorkloadRef,
+        shortage: Box<Shortage>,
+    },
+    WouldPreempt {
+        workload: WorkloadRef,
+        victims: Preemption,
+    },
+    /// A container would restart, and a PodDisruptionBudget never allows that.
+    RestartBlocked {
+        pod: Box<str>,
+        reason: String,
+    },
+    HeapExceedsLimit {
+        workload: WorkloadRef,
+        runtime: Box<runtime::Found>,
+    },
+    /// `--require-history` found usage above the memory limit, or no data.
+    HistoryRisk {
+        workload: WorkloadRef,
+        container: String,
+        finding: String,
+        exceeds_memory_limit: bool,
+    },
+    /// `candidates` has how each Service was found, and its name. `None` if Services cannot be listed.
+    PrometheusNotConfigured {
+        needed_by: String,
+        candidates: Option<Vec<(&'static str, String)>>,
+    },
+    /// The analysis could not reach a verdict, for this reason.
+    AnalysisUnusable(String),
+
+    /// Eviction as a fallback would recreate the pod on the same node.
+    EvictsDaemonSetPod(WorkloadRef),
+    EvictsJobPod(WorkloadRef),
+    /// An evicted pod would be recreated without the values.
+    TemplateLacksValues(WorkloadRef),
+    /// The workload is paused or partitioned, so an evicted pod could be recreated from an older template.
+    TemplateNotRolledOut(WorkloadRef),
+
+    /// The API server, of this version, has no admission policies.
+    PersistUnsupported {
+        workload: WorkloadRef,
+        version: String,
+    },
+    NotPersistable {
+        workload: WorkloadRef,
+        reason: String,
+    },
+    NewPodsRejected {
+        workload: WorkloadRef,
+        message: String,
+    },
+    /// `--persist=adopt` cannot work, for the reason that `adopt` would give.
+    NotAdoptable(Box<Self>),
+    /// `--persist=adopt` with steps that do not select every pod.
+    LastStepIncomplete {
+        selected: usize,
+        eligible: usize,
+    },
+    /// Pods have crashed at the validated values.
+    UnhealthyPods {
+        workload: WorkloadRef,
+        pods: Vec<UnhealthyPod>,
+        can_roll_back: bool,
+    },
+
+    TrialPodUnsafe {
+        workload: WorkloadRef,
+        reason: TrialBlocker,
+    },
+    ReplaceRequiresAdopt,
+    /// The PodDisruptionBudget allows no eviction for `--verify-startup=replace`.
+    ReplaceBlocked {
+        workload: WorkloadRef,
+        budget: String,
+    },
+
+    /// An error that its source has already worded.
+    Message(String),
+    /// An error with one more hint.
+    WithHint(Box<Self>, String),
 }
 
 impl Objection {
-    pub fn new(sentence: impl Into<String>) -> Self {
-        Self { sentence: sentence.into(), hints: Vec::new(), block: None }
+    pub fn new(message: impl Into<String>) -> Self {
+        Self::Message(message.into())
     }
 
     #[must_use]
-    pub fn hint(mut self, hint: impl Into<String>) -> Self {
-        self.hints.push(hint.into());
-        self
-    }
-}
-
-/// Rights that are missing, with the YAML that grants them.
-pub fn lack_of(lack: &Lack) -> Objection {
-    let names = lack.rights.join(", ");
-    let objection = match &lack.of {
-        LackOf::Adopt => {
-            let sentence = format!(
-                "changing the pod template requires missing permissions in namespace {:?}: {names}",
-                lack.namespace
-            );
-            Objection::new(sentence).hint("an administrator can grant it with:")
-        }
-        LackOf::Work => Objection::new(format!("you may not {names} in namespace {:?}", lack.namespace))
-            .hint("an administrator can grant it with:"),
-        LackOf::Budgets { pod, message } => {
-            let sentence = format!("pod {pod} would restart, and its PodDisruptionBudgets cannot be read: {message}");
-            Objection::new(sentence).hint("an administrator can grant it with:")
-        }
-        LackOf::Persist { mode, workload } => {
-            let (mode, namespace) = (mode.name(), &workload.namespace);
-            Objection::new(format!("--persist={mode} requires missing permissions: {names}"))
-                .hint(format!("validate without --persist; then `kubectl kapr persist policy {workload} -n {namespace}` prints the YAML that an administrator can apply"))
-                .hint("or an administrator can grant the permissions with:")
-        }
-    };
-    Objection { block: Some(lack.grant.clone()), ..objection }
-}
-
-pub fn no_namespace(name: &str) -> Objection {
-    Objection::new(format!("there is no namespace {name}"))
-        .hint("name another one with -n; kubectl get namespaces lists them")
-}
-
-pub fn not_found(workload: &WorkloadRef) -> Objection {
-    let (kind, name, namespace) = (workload.kind.singular(), &workload.name, &workload.namespace);
-    Objection::new(format!("{kind} {name:?} not found in namespace {namespace:?}"))
-        .hint(format!("kubectl get {kind}s -n {namespace}"))
-}
-
-/// `git`: the server's version.
-pub fn too_old_to_persist(git: &str, workload: &WorkloadRef) -> Objection {
-    Objection::new(format!("the API server is {git}: --persist needs Kubernetes 1.36 or newer"))
-        .hint("omit --persist to validate the values without persisting them")
-        .hint(format!("then put them into your manifest: {}", command("export", workload)))
-}
-
-/// `who`: asks it. `found`: what speaks for a Service, and its name; `None` where Services may not be listed.
-pub fn no_prometheus(who: &str, found: Option<&[(&'static str, String)]>) -> Objection {
-    let objection = Objection::new(format!("{who} requires Prometheus, but none is configured"));
-    let way = "pass --prometheus-url URL or --prometheus-service NAMESPACE/NAME:PORT";
-    match found {
-        None => objection.hint(format!("{way}; Services could not be listed to suggest one")),
-        Some([]) => objection.hint(format!("{way}; no Prometheus Service was found")),
-        Some(found) => found.iter().take(5).fold(objection.hint(way), |objection, (because, service)| {
-            objection.hint(format!("found by {because}: --prometheus-service {service}"))
-        }),
+    pub fn hint(self, hint: impl Into<String>) -> Self {
+        Self::WithHint(Box::new(self), hint.into())
     }
 }

@@ -23,10 +23,10 @@ use crate::core::analysis::gate::Server;
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::analysis::preflight::{preflight, refuse_short_windows, window};
 use crate::core::analysis::selector::{Selector, Whose};
-use crate::core::before::{Decided, DryRun, Facts, Lack, LackOf, NextPods};
+use crate::core::before::{Decided, DryRun, Facts, Lack, LackOf, NextPods, persistence_uses, restart_blocked};
 use crate::core::eviction::event::Mode;
 use crate::core::journal::{Append, Record, Run};
-use crate::core::objection::{self, Objection};
+use crate::core::objection::Objection;
 use crate::core::persist::Persist;
 use crate::core::plan::{Plan, plan};
 use crate::core::pod::PodView;
@@ -210,8 +210,8 @@ impl Before<'_> {
     /// The error for a missing workload, or for its missing namespace.
     pub async fn absent(&self, reference: &WorkloadRef) -> Objection {
         match namespace_exists(&self.connection.read, &reference.namespace).await {
-            Ok(Some(false)) => objection::no_namespace(&reference.namespace),
-            Ok(_) | Err(_) => objection::not_found(reference),
+            Ok(Some(false)) => Objection::NamespaceNotFound(reference.namespace.clone()),
+            Ok(_) | Err(_) => Objection::WorkloadNotFound(reference.clone()),
         }
     }
 
@@ -257,9 +257,7 @@ impl Before<'_> {
         let namespace = &workload.reference.namespace;
         let answers = join_all(asks.map(|(pods, resize)| async move {
             match self.dry_run(namespace, &resize).await {
-                ResizeAnswer::Forbidden { message } => Err(NoFacts::Refused(
-                    Objection::new(message).hint("`kubectl kapr check` lists the missing permissions"),
-                )),
+                ResizeAnswer::Forbidden { message } => Err(NoFacts::Refused(Objection::ResizeForbidden(message))),
                 ResizeAnswer::TooMany { message, .. }
                 | ResizeAnswer::Busy { message }
                 | ResizeAnswer::Lost { message } => {
@@ -301,21 +299,21 @@ impl Before<'_> {
                     .push(format!("evictions require the cluster's eviction controllers: no permission to {first}"));
             }
         }
-        if let Some((pod, _)) = facts.plan.eligible().find(|(_, eligible)| !eligible.restarts.is_empty()) {
-            let (pod, budget) = (pod.name.clone(), self.cluster.budget(&facts.workload).await?);
+        if let Some(pod) = facts.restarting_pod() {
+            let budget = self.cluster.budget(&facts.workload).await?;
             if let Budget::Unreadable { message } = budget {
                 let of_budgets = |right: &Right| right.resource == "poddisruptionbudgets";
                 let rights = rights_for(Purpose::Rollout).into_iter().filter(of_budgets).collect::<Vec<_>>();
                 facts.lacks.push(self.grant(namespace, &rights, LackOf::Budgets { pod, message }).await);
-            } else if let Some(why) = budget.hopeless() {
-                return Err(NoFacts::Refused(Objection::new(format!("pod {pod} would restart, and {why}"))));
+            } else if let Some(error) = restart_blocked(pod, &budget) {
+                return Err(NoFacts::Refused(error));
             }
         }
         if !decided.policy.persist.is_none() {
             facts.next_pods = self.next_pods(facts, decided).await?;
         }
         // A resumed run keeps its original measurements.
-        if facts.record.active().is_none_or(|run| run.started.revision != decided.revision()) {
+        if !facts.is_resumed(decided) {
             facts.metrics = self.measure(facts, decided, pods).await;
         }
         Ok(())
@@ -325,10 +323,7 @@ impl Before<'_> {
     async fn next_pods(&self, facts: &Facts, decided: &Decided) -> Result<Option<NextPods>, ClusterError> {
         let (workload, reference) = (&facts.workload, &facts.workload.reference);
         let Some(template) = self.cluster.template(reference).await? else { return Ok(None) };
-        let adopts = decided.policy.persist == Persist::Adopt;
-        let is_ours = facts.record.active().is_some_and(|run| run.adoption.is_some());
-        // The run that takes over releases a workload that an interrupted run has paused.
-        let unfit = if adopts && !is_ours {
+        let unfit = if facts.needs_adopt_check(decided) {
             self.unfit(reference, decided.recommendation.containers(), None).await?
         } else {
             None
@@ -359,15 +354,14 @@ impl Before<'_> {
             return self.expect_to_adopt(workload).await;
         }
         if !self.version.supports_persistence() {
-            return Err(NoFacts::Refused(objection::too_old_to_persist(&self.version.git, workload)));
+            return Err(NoFacts::Refused(Objection::PersistUnsupported {
+                workload: workload.clone(),
+                version: self.version.git.clone(),
+            }));
         }
-        let own = format!("{}s", workload.kind.singular());
-        let needed = rights_for(Purpose::Persist).into_iter().filter(|right| match right.resource {
-            "pods" => policy.persist == Persist::Pods,
-            resource if resource.starts_with("validating") => policy.persist_warn,
-            resource if right.namespaced => resource == own,
-            _ => true,
-        });
+        let is_needed =
+            |permission: &Right| persistence_uses(policy, workload.kind, permission.resource, permission.namespaced);
+        let needed = rights_for(Purpose::Persist).into_iter().filter(is_needed);
         let of = LackOf::Persist { mode: policy.persist, workload: workload.clone() };
         self.expect(&workload.namespace, &needed.collect::<Vec<_>>(), of).await
     }
@@ -375,7 +369,7 @@ impl Before<'_> {
     /// Fails with every missing permission and the RBAC manifest that grants it.
     pub async fn expect(&self, namespace: &str, rights: &[Right], of: LackOf) -> Result<(), NoFacts> {
         let lack = self.lack(namespace, rights, of).await?;
-        lack.map_or(Ok(()), |lack| Err(NoFacts::Refused(objection::lack_of(&lack))))
+        lack.map_or(Ok(()), |lack| Err(NoFacts::Refused(Objection::MissingPermissions(Box::new(lack)))))
     }
 
     async fn lack(&self, namespace: &str, rights: &[Right], of: LackOf) -> Result<Option<Lack>, NoFacts> {
@@ -422,7 +416,7 @@ impl Before<'_> {
         }
         let metrics = self.metrics(policy, &workload.namespace).map_err(|error| Objection::new(error.to_string()))?;
         let Some(metrics) = metrics else { return Err(self.not_named("the analysis").await) };
-        let refused = |error: String| Objection::new(error).hint("nothing was changed");
+        let refused = Objection::AnalysisUnusable;
         refuse_short_windows(policy, Duration::ZERO).map_err(refused)?;
         let before = self.clock.now();
         let told = metrics.time().await.map_err(|error| refused(error.to_string()))?;
@@ -447,11 +441,11 @@ impl Before<'_> {
     }
 
     /// The error for an unconfigured Prometheus, with candidate Services for the user to choose from.
-    pub(super) async fn not_named(&self, who: &str) -> Objection {
+    pub(super) async fn not_named(&self, needed_by: &str) -> Objection {
         let found = discover(self.connection).await.ok();
         let found =
             found.map(|all| all.into_iter().map(|one| (one.because, one.service.to_string())).collect::<Vec<_>>());
-        objection::no_prometheus(who, found.as_deref())
+        Objection::PrometheusNotConfigured { needed_by: needed_by.to_owned(), candidates: found }
     }
 }
 

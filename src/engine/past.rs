@@ -28,8 +28,11 @@ impl Before<'_> {
         let Some(span) = requested.or(decided.policy.require_history) else { return Ok(()) };
         match Box::pin(self.look_back(decided, span)).await {
             Ok(past) => facts.past = past,
-            Err(NoFacts::Refused(why)) if requested.is_none() => {
-                facts.warnings.push(format!("usage history is unavailable: {}", why.sentence));
+            Err(NoFacts::Refused(Objection::PrometheusNotConfigured { .. })) if requested.is_none() => {
+                facts.warnings.push("usage history is unavailable: no Prometheus is configured".to_owned());
+            }
+            Err(NoFacts::Refused(Objection::Message(reason))) if requested.is_none() => {
+                facts.warnings.push(format!("usage history is unavailable: {reason}"));
             }
             Err(error) => return Err(error),
         }

@@ -24,6 +24,7 @@ mod past_view;
 pub mod persist_view;
 pub mod plain;
 pub mod plan_view;
+pub mod preflight_error;
 pub mod report;
 pub mod respond;
 pub mod samples_view;

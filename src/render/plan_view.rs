@@ -293,7 +293,7 @@ fn beyond(view: &PlanView<'_>, page: &mut Page) {
     let safety = view.facts.safety.objections(&view.facts.record, view.decided);
     let neighbours = view.facts.of_neighbours(view.decided).into_iter().chain(safety);
     for (at, objection) in neighbours.chain(view.facts.of_cluster(view.decided)).enumerate() {
-        page.field(if at == 0 { "blocked" } else { "" }, &text::clean(&objection.sentence));
+        page.field(if at == 0 { "blocked" } else { "" }, &text::clean(&objection.to_string()));
     }
     for (at, note) in view.facts.notes(view.decided).iter().enumerate() {
         page.field(if at == 0 { "note" } else { "" }, &text::clean(note));
@@ -364,7 +364,7 @@ pub fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "serverRefused": refused.collect::<Vec<_>>(),
         "tooLarge": view.facts.told_too_large(view.decided).into_iter().collect::<Vec<_>>(),
         "tooFull": view.facts.shortages().iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "objections": view.facts.objections(view.decided).into_iter().map(|one| one.sentence).collect::<Vec<_>>(),
+        "objections": view.facts.objections(view.decided).into_iter().map(|one| one.to_string()).collect::<Vec<_>>(),
         "notes": view.facts.notes(view.decided),
         "history": view.facts.past,
         "owner": owner::found(&view.facts.workload),

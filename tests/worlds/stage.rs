@@ -316,7 +316,7 @@ impl Actor {
             Errand::Rollout(text) => {
                 let (start, reference) = (self.ask(text).await?, reference(&self.world));
                 Box::new(move |record, _| {
-                    first_entries(record, &reference, &start).map_err(|objection| objection.sentence)
+                    first_entries(record, &reference, &start).map_err(|objection| objection.to_string())
                 })
             }
             Errand::Resume => Box::new(|record, _| match record.active() {
@@ -381,7 +381,7 @@ impl Actor {
         let facts = match before.ask(&decided, Depth::Run).await {
             Ok(facts) => facts,
             Err(NoFacts::Refused(objection) | NoFacts::Absent(objection)) => {
-                return Err(Failed::Declined(objection.sentence));
+                return Err(Failed::Declined(objection.to_string()));
             }
             Err(NoFacts::Engine(error)) => return Err(Failed::Engine(error)),
             Err(NoFacts::Failure(failure)) => {
@@ -390,7 +390,7 @@ impl Actor {
             }
         };
         match facts.objections(&decided).into_iter().next().filter(|_| self.world.heeds) {
-            Some(objection) => Err(Failed::Declined(objection.sentence)),
+            Some(objection) => Err(Failed::Declined(objection.to_string())),
             None => Ok(facts.start(&decided, None, "test")),
         }
     }

@@ -6,7 +6,7 @@ use crate::core::journal::Record;
 use crate::core::objection::Objection;
 use crate::core::persist::Persist;
 use crate::core::revision::Revision;
-use crate::core::startup::{StartupCheck, StartupMode, preflight};
+use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Debug, Default)]
 pub struct Safety {
@@ -24,7 +24,7 @@ impl Safety {
         let lacks_adopt = policy.verify_startup == Some(StartupMode::Replace) && policy.persist != Persist::Adopt;
         let unhealthy = recheck::refusal(&decided.recommendation.workload, record, &self.unhealthy);
         let unhealthy = unhealthy.filter(|_| !policy.persist.is_none() && !policy.allow_unhealthy);
-        [lacks_adopt.then(preflight::replace_requires_adopt), self.startup_refusal.clone(), unhealthy]
+        [lacks_adopt.then_some(Objection::ReplaceRequiresAdopt), self.startup_refusal.clone(), unhealthy]
             .into_iter()
             .flatten()
     }

@@ -10,7 +10,6 @@ use crate::core::journal::{Record, RunSummary};
 use crate::core::objection::Objection;
 use crate::core::pod::{ContainerState, ContainerView, PodView};
 use crate::core::resources::{ContainerResources, Key};
-use crate::core::status::command;
 use crate::core::time::elapsed;
 use crate::core::workload::WorkloadRef;
 
@@ -126,14 +125,10 @@ pub fn describe(pods: &[UnhealthyPod]) -> Option<String> {
 
 /// Refuses to make the values permanent.
 pub fn refusal(workload: &WorkloadRef, record: &Record, pods: &[UnhealthyPod]) -> Option<Objection> {
-    let undo = if record.run.as_ref().is_some_and(can_roll_back) {
-        format!("to restore the old values: {}", command("rollback", workload))
-    } else {
-        format!("roll out higher values; the earlier ones are in: {}", command("history", workload))
-    };
-    Some(
-        Objection::new(format!("{workload}: {}", describe(pods)?))
-            .hint(undo)
-            .hint("if the values are not the cause, pass --allow-unhealthy"),
-    )
+    let can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
+    (!pods.is_empty()).then(|| Objection::UnhealthyPods {
+        workload: workload.clone(),
+        pods: pods.to_vec(),
+        can_roll_back,
+    })
 }

@@ -83,7 +83,7 @@ fn an_unknown_owner_gets_a_warning() {
 #[case("clusters.cluster.x-k8s.io", None)]
 #[case("cronjob", None)]
 fn operator_managed_types_are_rejected_on_the_command_line(#[case] typed: &str, #[case] want: Option<&str>) {
-    let told = written_type(typed, "x").map(|objection| objection.sentence);
+    let told = written_type(typed, "x").map(|objection| objection.to_string());
     match want {
         Some(want) => assert!(told.as_ref().is_some_and(|told| told.contains(want)), "{told:?}"),
         None => assert_eq!(told, None),

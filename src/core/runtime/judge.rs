@@ -41,7 +41,7 @@ const fn enough_for(heap: u64) -> u64 {
 }
 
 /// The same, rounded up to a whole Mi.
-fn enough(heap: u64) -> String {
+pub fn enough(heap: u64) -> String {
     Key::LimitsMemory.exact(enough_for(heap).div_ceil(1 << 20) << 20)
 }
 
@@ -57,7 +57,7 @@ impl Found {
     }
 
     /// `the heap of the JVM`.
-    fn heap(&self) -> String {
+    pub fn heap(&self) -> String {
         match self.heap.runtime {
             Some(runtime) => format!("{} of {runtime}", runtime.grows()),
             None => "a runtime's heap".to_owned(),
@@ -65,7 +65,7 @@ impl Found {
     }
 
     /// `-Xmx in JAVA_TOOL_OPTIONS`.
-    fn setting(&self) -> String {
+    pub fn setting(&self) -> String {
         let Heap { setting, variable, .. } = &self.heap;
         variable.map_or_else(|| (*setting).to_owned(), |variable| format!("{setting} in {variable}"))
     }
@@ -79,20 +79,6 @@ impl Found {
         };
         let shrinks = self.before.is_none_or(|before| self.after < before);
         self.verdict() == Verdict::TooSmall && shrinks && !self.heap.is_default() && !all.iter().any(is_other)
-    }
-
-    fn objection(&self, workload: &WorkloadRef) -> Option<Objection> {
-        let (Most::Bytes(heap) | Most::OfLimit(heap)) = self.heap.most else { return None };
-        let (after, most) = Key::LimitsMemory.show_both(self.after, heap);
-        let sentence = format!(
-            "{workload}: container {} would have limits.memory {after}, but {} may grow to {most} ({})",
-            self.container,
-            self.heap(),
-            self.setting()
-        );
-        let hint = "or more, or lower the runtime's setting first, which needs a restart";
-        let hint = format!("set the limit to {} {hint}", enough(heap));
-        Some(Objection::new(sentence).hint(hint))
     }
 
     fn notes(&self) -> Vec<String> {
@@ -151,9 +137,10 @@ impl Found {
 /// Errors for limits below the heap.
 pub fn objections(found: &[Found], workload: &WorkloadRef) -> Vec<Objection> {
     let refused = found.iter().filter(|one| one.is_refused(found));
-    let mut all = refused.filter_map(|one| one.objection(workload)).collect::<Vec<_>>();
-    all.dedup();
-    all
+    let mut refused = refused.cloned().collect::<Vec<_>>();
+    refused.dedup_by(|a, b| (&a.container, a.after, &a.heap) == (&b.container, b.after, &b.heap));
+    let error = |runtime| Objection::HeapExceedsLimit { workload: workload.clone(), runtime: Box::new(runtime) };
+    refused.into_iter().map(error).collect()
 }
 
 /// The distinct warnings.

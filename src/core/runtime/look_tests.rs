@@ -34,7 +34,7 @@ fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, rest
         .flat_map(|kind| look(kind, &manifest, &ConfigMaps::new(), &facts.workload, &[]))
         .collect::<Vec<_>>();
     let objections = objections(&found, &facts.workload.reference).into_iter();
-    let objections = objections.map(|one| format!("refused: {} [{}]", one.sentence, one.hints.join("; ")));
+    let objections = objections.map(|one| format!("refused: {one}"));
     objections.chain(notes(&found)).collect::<Vec<_>>().join("\n")
 }
 
@@ -43,7 +43,7 @@ const SHARE: &str = "-XX:MaxRAMPercentage=50";
 #[test]
 fn a_size_is_compared_with_the_new_limit() {
     let with = |to: &str| messages("-Xmx512m", "limits.memory=1Gi", to, None, false);
-    assert_snapshot!(with("limits.memory=500Mi"), @"refused: deployment/api: container app would have limits.memory 500Mi, but the heap of the JVM may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS) [set the limit to 640Mi or more, or lower the runtime's setting first, which needs a restart]");
+    assert_snapshot!(with("limits.memory=500Mi"), @"refused: deployment/api: container app would have limits.memory 500Mi, but the heap of the JVM may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
     // An increase that is still too small.
     assert_snapshot!(messages("-Xmx4g", "limits.memory=1Gi", "limits.memory=2Gi", None, false), @"container app: limits.memory 2Gi is below the heap of the JVM, which may grow to 4Gi (-Xmx in JAVA_TOOL_OPTIONS): with less than 5Gi it may be OOM-killed");
     assert_snapshot!(with("limits.memory=512Mi"), @"container app: limits.memory 512Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
@@ -59,7 +59,7 @@ fn a_percentage_uses_the_limit_at_startup() {
     assert_snapshot!(with(None, false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
     assert_snapshot!(with(Some("2026-12-01T11:00:00Z"), false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
     // Resized after it started: half of the template's limit.
-    assert_snapshot!(with(Some("2026-12-01T13:00:00Z"), false), @"refused: deployment/api: container app would have limits.memory 600Mi, but the heap of the JVM may grow to 1Gi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS) [set the limit to 1280Mi or more, or lower the runtime's setting first, which needs a restart]");
+    assert_snapshot!(with(Some("2026-12-01T13:00:00Z"), false), @"refused: deployment/api: container app would have limits.memory 600Mi, but the heap of the JVM may grow to 1Gi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS)");
     // Restarted by the resize: half of the new limit.
     assert_snapshot!(with(None, true), @"");
     assert_snapshot!(messages(SHARE, "limits.memory=1Gi", "limits.memory=2Gi", None, true), @"");

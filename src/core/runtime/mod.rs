@@ -14,7 +14,7 @@ use std::fmt;
 use serde::Serialize;
 
 pub use environment::{ConfigMaps, config_maps};
-pub use judge::{Found, Verdict, notes, objections};
+pub use judge::{Found, Verdict, enough, notes, objections};
 pub use look::{Kind, kinds, look};
 pub use volumes::{OversizedVolumes, oversized_volumes};
 
@@ -81,7 +81,7 @@ pub enum Most {
 }
 
 impl Most {
-    const fn bytes(self) -> Option<u64> {
+    pub const fn bytes(self) -> Option<u64> {
         match self {
             Self::Bytes(bytes) | Self::OfLimit(bytes) => Some(bytes),
             Self::Unknown(_) => None,

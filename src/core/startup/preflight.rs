@@ -42,78 +42,103 @@ pub fn claim_names(workload: &Value) -> Vec<&str> {
     volumes(workload).filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str()).collect()
 }
 
+/// Why a workload must not, or cannot, run a trial pod.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TrialBlocker {
+    /// A target container that is not in the template.
+    InjectedContainer(String),
+    StatefulSet,
+    DaemonSet,
+    Job,
+    ReplicaSet,
+    RecreateStrategy,
+    ExclusiveClaim(String),
+    ExclusiveDisk(String),
+    /// A Service that sets `publishNotReadyAddresses`.
+    RoutingService(String),
+}
+
+impl TrialBlocker {
+    /// Worded here, because a resumed run records it as the reason for an inconclusive check.
+    pub fn message(&self, workload: &WorkloadRef) -> String {
+        let reason = match self {
+            Self::InjectedContainer(name) => &format!("container {name} is not in its pod template"),
+            Self::StatefulSet => "each pod of a StatefulSet has its own identity and storage",
+            Self::DaemonSet => "a DaemonSet runs one pod per node",
+            Self::Job => "an extra pod would repeat the Job's work",
+            Self::ReplicaSet => "the ReplicaSet would adopt the pod and scale down",
+            Self::RecreateStrategy => "its strategy is Recreate, so it must not run an extra pod",
+            Self::ExclusiveClaim(name) => {
+                &format!("PersistentVolumeClaim {name:?} is exclusive (not ReadWriteMany or ReadOnlyMany)")
+            }
+            Self::ExclusiveDisk(name) => &format!("volume {name:?} is an exclusive disk"),
+            Self::RoutingService(name) => {
+                &format!("Service {name:?} sets publishNotReadyAddresses and would send traffic to it")
+            }
+        };
+        format!("cannot start a trial pod for {workload}: {reason}")
+    }
+}
+
+fn name_of(object: &Value) -> String {
+    object["name"].as_str().unwrap_or_default().to_owned()
+}
+
 impl TrialContext {
-    /// Why this workload must not, or cannot, run a trial pod with `values`.
     pub fn refusal(&self, workload: &WorkloadRef, values: &ContainerResources) -> Option<Objection> {
-        let refuse = |reason: String| Objection::new(format!("cannot start a trial pod for {workload}: {reason}"));
+        Some(Objection::TrialPodUnsafe { workload: workload.clone(), reason: self.blocker(workload.kind, values)? })
+    }
+
+    pub fn blocker(&self, kind: WorkloadKind, values: &ContainerResources) -> Option<TrialBlocker> {
         let template = Template::of(&self.workload).unwrap_or_default();
-        if let Some(name) = values.keys().find(|name| template.get(name).is_none()) {
-            return Some(refuse(format!("container {name} is not in its pod template")).hint("omit --verify-startup"));
-        }
-        let reason = self.unsafe_kind(workload.kind).map(str::to_owned);
-        let reason = reason.or_else(|| self.exclusive_volume()).or_else(|| self.routing_service())?;
-        Some(refuse(reason).hint(if matches!(workload.kind, WorkloadKind::Job | WorkloadKind::ReplicaSet) {
-            "omit --verify-startup"
-        } else {
-            "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`"
-        }))
+        let injected = values.keys().find(|name| template.get(name).is_none()).cloned();
+        let blocker = injected.map(TrialBlocker::InjectedContainer).or_else(|| self.unsafe_kind(kind));
+        blocker.or_else(|| self.exclusive_volume()).or_else(|| self.routing_service())
     }
 
-    fn unsafe_kind(&self, kind: WorkloadKind) -> Option<&'static str> {
+    fn unsafe_kind(&self, kind: WorkloadKind) -> Option<TrialBlocker> {
         match kind {
-            WorkloadKind::StatefulSet => Some("each pod of a StatefulSet has its own identity and storage"),
-            WorkloadKind::DaemonSet => Some("a DaemonSet runs one pod per node"),
-            WorkloadKind::Job => Some("an extra pod would repeat the Job's work"),
-            WorkloadKind::ReplicaSet => Some("the ReplicaSet would adopt the pod and scale down"),
-            WorkloadKind::Deployment | WorkloadKind::Rollout => (self.workload["spec"]["strategy"]["type"]
-                == "Recreate")
-                .then_some("its strategy is Recreate, so it must not run an extra pod"),
+            WorkloadKind::StatefulSet => Some(TrialBlocker::StatefulSet),
+            WorkloadKind::DaemonSet => Some(TrialBlocker::DaemonSet),
+            WorkloadKind::Job => Some(TrialBlocker::Job),
+            WorkloadKind::ReplicaSet => Some(TrialBlocker::ReplicaSet),
+            WorkloadKind::Deployment | WorkloadKind::Rollout => {
+                (self.workload["spec"]["strategy"]["type"] == "Recreate").then_some(TrialBlocker::RecreateStrategy)
+            }
         }
     }
 
-    fn exclusive_volume(&self) -> Option<String> {
+    fn exclusive_volume(&self) -> Option<TrialBlocker> {
         let is_shared = |claim: &Value| {
             let modes = claim["spec"]["accessModes"].as_array().map(Vec::as_slice).unwrap_or_default();
             modes.contains(&"ReadWriteMany".into()) || modes == ["ReadOnlyMany"]
         };
         if let Some(claim) = self.claims.iter().find(|claim| !is_shared(claim)) {
-            return Some(format!(
-                "PersistentVolumeClaim {} is exclusive (not ReadWriteMany or ReadOnlyMany)",
-                claim["metadata"]["name"]
-            ));
+            return Some(TrialBlocker::ExclusiveClaim(name_of(&claim["metadata"])));
         }
         let is_disk = |volume: &&Value| {
             BLOCK_VOLUMES.iter().filter_map(|kind| volume.get(kind)).any(|disk| disk["readOnly"] != true)
         };
-        volumes(&self.workload).find(is_disk).map(|volume| format!("volume {} is an exclusive disk", volume["name"]))
+        volumes(&self.workload).find(is_disk).map(|volume| TrialBlocker::ExclusiveDisk(name_of(volume)))
     }
 
-    fn routing_service(&self) -> Option<String> {
+    fn routing_service(&self) -> Option<TrialBlocker> {
         let labels = trial::labels(&self.workload);
         let routes = |service: &&Value| {
             let selector = service["spec"]["selector"].as_object().filter(|selector| !selector.is_empty());
             service["spec"]["publishNotReadyAddresses"] == true
                 && selector.is_some_and(|selector| selector.iter().all(|(key, value)| labels[key] == *value))
         };
-        let name = &self.services.iter().find(routes)?["metadata"]["name"];
-        Some(format!("Service {name} sets publishNotReadyAddresses and would send traffic to it"))
+        Some(TrialBlocker::RoutingService(name_of(&self.services.iter().find(routes)?["metadata"])))
     }
-}
-
-pub fn replace_requires_adopt() -> Objection {
-    Objection::new(
-        "--verify-startup=replace requires --persist=adopt: the replacement pod is created from the template",
-    )
-    .hint("add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout")
 }
 
 /// Why no pod can be evicted now.
 pub fn replace_refusal(workload: &WorkloadRef, budget: &Budget) -> Option<Objection> {
     match budget {
-        Budget::Limited { name, allowed: 0 } | Budget::Hopeless { name, .. } => Some(
-            Objection::new(format!("--verify-startup=replace evicts a pod of {workload}, but PodDisruptionBudget {name} allows no disruption"))
-                .hint(format!("scale up or relax the budget: kubectl get pdb {name} -n {}", workload.namespace)),
-        ),
+        Budget::Limited { name, allowed: 0 } | Budget::Hopeless { name, .. } => {
+            Some(Objection::ReplaceBlocked { workload: workload.clone(), budget: name.to_string() })
+        }
         // The eviction API enforces the budget in any case.
         Budget::Limited { .. } | Budget::Unlimited | Budget::Unknown | Budget::Unreadable { .. } => None,
     }
@@ -192,12 +217,13 @@ mod tests {
     }
 
     #[rstest]
-    #[case(WorkloadKind::StatefulSet, true)]
-    #[case(WorkloadKind::DaemonSet, true)]
-    #[case(WorkloadKind::Job, false)]
-    #[case(WorkloadKind::ReplicaSet, false)]
-    fn unsafe_kinds_suggest_replace_where_it_works(#[case] kind: WorkloadKind, #[case] suggests: bool) {
-        assert_eq!(refusal(kind, |_| {}).unwrap().hints[0].contains("=replace"), suggests);
+    #[case(WorkloadKind::StatefulSet, TrialBlocker::StatefulSet)]
+    #[case(WorkloadKind::DaemonSet, TrialBlocker::DaemonSet)]
+    #[case(WorkloadKind::Job, TrialBlocker::Job)]
+    #[case(WorkloadKind::ReplicaSet, TrialBlocker::ReplicaSet)]
+    fn unsafe_kinds_are_refused(#[case] kind: WorkloadKind, #[case] reason: TrialBlocker) {
+        let workload = WorkloadRef { kind, ..workload("").reference };
+        assert_eq!(refusal(kind, |_| {}), Some(Objection::TrialPodUnsafe { workload, reason }));
     }
 
     #[rstest]

@@ -23,8 +23,10 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
     let options = "        env: [{name: JAVA_TOOL_OPTIONS, value: \"-Dtoken=hunter2 -Xmx100m\"}]\n";
     let cluster = started_with(&desk, options).await;
 
-    let words =
-        ["container app would have limits.memory 64Mi, but the heap of the JVM may grow to 100Mi", "125Mi or more"];
+    let words = [
+        "container app would have limits.memory 64Mi, but the heap of the JVM may grow to 100Mi",
+        "set the limit to 125Mi or more",
+    ];
     let refused = run(&desk, "rollout", "64Mi", &["--yes"]);
     refused.refused(7, &words);
     let planned = run(&desk, "plan", "64Mi", &["--exit-code"]);

@@ -323,12 +323,12 @@ fn start(
         whole_pods: false,
         program: "test".to_owned(),
     };
-    first_entries(record, &web(), &start).map_err(|objection| objection.sentence)
+    first_entries(record, &web(), &start).map_err(|objection| objection.to_string())
 }
 
 fn adopt(request: AdoptRequest, workload: WorkloadView) -> Decide<'static, String> {
     Box::new(move |record, _| {
-        let validated = fit::proven(record, &web()).map_err(|objection| objection.sentence)?;
+        let validated = fit::proven(record, &web()).map_err(|objection| objection.to_string())?;
         let is_in_template = workload.new_pods_have(&validated.target);
         Ok(request.entries(record, validated, is_in_template))
     })
