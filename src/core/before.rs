@@ -97,7 +97,7 @@ pub enum LackOf {
     },
     /// Changing the template without replacing pods.
     Adopt,
-    /// Reading the PodDisruptionBudgets of a pod that would restart. `message` is the API server's.
+    /// Reading the PDBs of a pod that would restart. `message` is the API server's.
     Budgets {
         pod: Box<str>,
         message: String,
@@ -415,7 +415,7 @@ fn of_plan(plan: &Plan, decided: &Decided) -> Option<Objection> {
 /// Whether the workload supports persistence, and whether new pods would be admitted with the values.
 fn of_next_pods(workload: &WorkloadRef, next: &NextPods) -> Option<Objection> {
     if let Some(reason) = persist::refusal(workload.kind, &next.template) {
-        return Some(Objection::NotPersistable { workload: workload.clone(), reason: reason.to_string() });
+        return Some(Objection::NotPersistable { workload: workload.clone(), reason });
     }
     if let Some(unfit) = &next.unfit {
         return Some(Objection::NotAdoptable(Box::new(unfit.clone())));

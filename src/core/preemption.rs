@@ -1,5 +1,5 @@
 //! Prediction of the pods that a resize would preempt. Since Kubernetes 1.38, the scheduler preempts lower-priority
-//! pods for a resize that does not fit, even against their PodDisruptionBudgets. A dry run does not show this.
+//! pods for a resize that does not fit, even against their PDBs. A dry run does not show this.
 
 use super::journal::{Fate, Run};
 use super::own;

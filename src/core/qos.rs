@@ -1,4 +1,4 @@
-//! A pod's QoS class. The API server rejects a resize that would change it.
+//! A pod's quality of service class. The API server rejects a resize that would change it.
 //!
 //! Rules: `pkg/apis/core/v1/helper/qos` (`ComputePodQOS`) over all containers, init containers and sidecars included.
 

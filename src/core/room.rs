@@ -40,7 +40,7 @@ pub enum Detail {
     Size,
     /// Also its pods.
     Tenants,
-    /// Also their PodDisruptionBudgets and nominated pods, for every node instead of only the busiest.
+    /// Also their PDBs and nominated pods, for every node instead of only the busiest.
     WhoLeaves,
 }
 

@@ -1,4 +1,4 @@
-//! HorizontalPodAutoscalers with utilization targets, and how a changed request shifts those targets.
+//! HPAs with utilization targets, and how a changed request shifts those targets.
 
 use std::fmt;
 

@@ -137,7 +137,7 @@ impl TrialContext {
 pub fn replace_refusal(workload: &WorkloadRef, budget: &Budget) -> Option<Objection> {
     match budget {
         Budget::Limited { name, allowed: 0 } | Budget::Hopeless { name, .. } => {
-            Some(Objection::ReplaceBlocked { workload: workload.clone(), budget: name.to_string() })
+            Some(Objection::ReplaceBlocked { workload: workload.clone(), budget: name.clone() })
         }
         // The eviction API enforces the budget in any case.
         Budget::Limited { .. } | Budget::Unlimited | Budget::Unknown | Budget::Unreadable { .. } => None,
