@@ -23,5 +23,5 @@ pub fn measure(env: &Environment) -> Result<()> {
     ))?;
     let size = std::fs::metadata(&env.program)?.len();
     let (whole, tenths) = (size / 1_000_000, size / 100_000 % 10);
-    print_line(&format!("binary: {whole}.{tenths} MB (target <= 15)"))
+    print_line(&format!("binary: {whole}.{tenths} MB"))
 }
