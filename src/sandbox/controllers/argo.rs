@@ -18,30 +18,55 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     let uid = rollout["metadata"]["uid"].as_str().unwrap_or_default();
     let keys = world.dependents(uid, REPLICA_SETS.id);
     let sets = keys.iter().filter_map(|key| world.get(&REPLICA_SETS, key)).collect::<Vec<_>>();
-    let template = &rollout["spec"]["template"];
-    let hash = templates::hash(template, 0);
+    let decoded = decode(rollout["spec"]["template"].clone());
+    let (template, collisions) = (&decoded, rollout["status"]["collisionCount"].as_u64().unwrap_or(0));
+    let hash = templates::hash(template, collisions);
     let full = with_defaults(json!({"spec": {"template": template}}))["spec"]["template"].take();
     // Argo prefers the ReplicaSet with the matching template hash.
     let by_hash = sets.iter().find(|set| hash_of(set) == hash.as_str());
     let same = by_hash.or_else(|| sets.iter().find(|set| templates::is_same(&set["spec"]["template"], &full)));
     let desired = number(&rollout["spec"]["replicas"], 1);
-    let Some(new) = same else { return create_set(world, &rollout, &hash, if sets.is_empty() { desired } else { 0 }) };
+    let Some(new) = same else {
+        // Recording the new revision writes the whole object back from the controller's Go types.
+        let rollout =
+            world.update(&ROLLOUTS, key, |rollout| rollout["spec"]["template"] = decoded.clone()).unwrap_or(rollout);
+        return create_set(world, &rollout, &hash, if sets.is_empty() { desired } else { 0 });
+    };
     let stable = sets.iter().find(|set| *hash_of(set) == rollout["status"]["stableRS"]).unwrap_or(new);
     let has_steps = rollout["spec"]["strategy"]["canary"]["steps"].as_array().is_some_and(|steps| !steps.is_empty());
     let is_update = key_of(stable) != key_of(new);
     let canaries = if !is_update || !has_steps { desired } else { desired.min(1) };
+    // A paused canary does not scale at all; a paused blue-green Rollout still starts its new ReplicaSet.
     if rollout["spec"]["paused"] != true {
         for set in &sets {
             let is_new = key_of(set) == key_of(new);
             let others = if key_of(set) == key_of(stable) { desired - canaries } else { 0 };
             scale(world, set, if is_new { canaries } else { others });
         }
-    } else if !is_update {
+    } else if rollout["spec"]["strategy"]["blueGreen"].is_object() {
         scale(world, new, desired);
     }
     let ready = |set: &Value| world.tally(set["metadata"]["uid"].as_str().unwrap_or_default()).ready;
     let is_through = !is_update || !has_steps && rollout["spec"]["paused"] != true && ready(new) == desired;
     status(world, key, &rollout, &sets, new, if is_through { new } else { stable });
+}
+
+/// Drops the empty strings and the `false` of `readOnly` that Go omits, and quotes numeric quantities.
+fn decode(value: Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let kept = fields
+                .into_iter()
+                .filter(|(key, field)| !(key == "value" && field == "" || key == "readOnly" && field == false));
+            let field = |key: &str, field: Value| match key {
+                "cpu" | "memory" if field.is_number() => field.to_string().into(),
+                _ => decode(field),
+            };
+            Value::Object(kept.map(|(key, value)| (key.clone(), field(&key, value))).collect())
+        }
+        Value::Array(items) => items.into_iter().map(decode).collect(),
+        other => other,
+    }
 }
 
 fn hash_of(set: &Value) -> &Value {
@@ -83,12 +108,15 @@ fn status(world: &mut World, key: &Key, rollout: &Value, sets: &[Arc<Value>], ne
     let (alive, ready) =
         sets.iter().map(|set| tally(set)).fold((0, 0), |sum, one| (sum.0 + one.alive, sum.1 + one.ready));
     let is_whole = hash_of(new) == hash_of(stable) && rollout["spec"]["paused"] != true;
-    let status = json!({
+    let mut status = json!({
         // Argo stores this as a string.
         "observedGeneration": rollout["metadata"]["generation"].to_string(),
         "currentPodHash": hash_of(new), "stableRS": hash_of(stable),
         "replicas": alive, "readyReplicas": ready, "updatedReplicas": tally(new).alive,
         "phase": if is_whole { "Healthy" } else { "Paused" },
     });
+    if let Some(count) = rollout["status"].get("collisionCount") {
+        status["collisionCount"] = count.clone();
+    }
     write_status(world, &ROLLOUTS, key, status);
 }

@@ -35,6 +35,10 @@ fn is_same_in(field: &str, a: &Value, b: &Value) -> bool {
             let has_amounts = matches!(field, "requests" | "limits");
             keys.into_iter().all(|key| {
                 let (a, b) = (&a[key], &b[key]);
+                // A pointer in Go, so an empty one differs from none.
+                if key == "securityContext" && a.is_null() != b.is_null() {
+                    return false;
+                }
                 if has_amounts { amount(a) == amount(b) } else { is_same_in(key, a, b) }
             })
         }
