@@ -95,6 +95,7 @@ fn workload() -> WorkloadView {
         pod_labels: BTreeMap::new(),
         rivals: Vec::new(),
         relatives: Vec::new(),
+        stale_hash: None,
         is_paused: false,
         delivery: None,
     }

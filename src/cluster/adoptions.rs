@@ -32,6 +32,9 @@ pub enum Wrote {
 
 /// What an adoption needs of a cluster.
 pub trait Adoptions: Send + Sync {
+    /// The field manager of all writes to workloads.
+    fn workload_manager(&self) -> &str;
+
     /// The workload with all that decides whether a pod is replaced; `None` when there is none of that name.
     fn scene<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<Scene>, ClusterError>>;
 
@@ -48,6 +51,10 @@ pub trait Adoptions: Send + Sync {
 }
 
 impl Adoptions for KubeCluster {
+    fn workload_manager(&self) -> &str {
+        &self.workload_manager
+    }
+
     fn scene<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<Scene>, ClusterError>> {
         async move {
             let what = format!("cannot read {workload}");
@@ -94,17 +101,24 @@ impl Adoptions for KubeCluster {
     ) -> BoxFuture<'a, Result<Wrote, ClusterError>> {
         async move {
             let (calls, name) = match write {
-                Write::Workload(_) => (calls(workload), &workload.name),
+                Write::Workload(_) | Write::Status(_) => (calls(workload), &workload.name),
                 Write::ReplicaSet { name, .. } | Write::ForgetReplicaSet { name, .. } => {
                     (Calls::new(Set::url_path(&(), Some(&workload.namespace))), name)
                 }
                 Write::Pod { name, .. } => (Calls::new(Pod::url_path(&(), Some(&workload.namespace))), name),
             };
             let request = match write {
-                Write::Workload(patch) | Write::ReplicaSet { patch, .. } | Write::Pod { patch, .. } => {
+                Write::Workload(patch)
+                | Write::Status(patch)
+                | Write::ReplicaSet { patch, .. }
+                | Write::Pod { patch, .. } => {
                     let manager = Some(self.workload_manager.clone());
                     let params = PatchParams { dry_run, field_manager: manager, ..PatchParams::default() };
-                    let mut request = calls.patch(name, &params, &Patch::Merge(patch));
+                    let mut request = if matches!(write, Write::Status(_)) {
+                        calls.patch_subresource("status", name, &params, &Patch::Merge(patch))
+                    } else {
+                        calls.patch(name, &params, &Patch::Merge(patch))
+                    };
                     if let Ok(request) = &mut request {
                         // kube builds JSON patches with types of its own; only the name of the form differs.
                         request
@@ -140,6 +154,7 @@ impl Adoptions for KubeCluster {
 const fn object(write: &Write) -> &'static str {
     match write {
         Write::Workload(_) => "the template",
+        Write::Status(_) => "the status",
         Write::ReplicaSet { .. } | Write::ForgetReplicaSet { .. } => "a ReplicaSet",
         Write::Pod { .. } => "a pod",
     }

@@ -1,15 +1,18 @@
 //! Reading a Rollout of Argo Rollouts. Its pods are those of its stable `ReplicaSet`: canaries come and go.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
+use kube::api::GetParams;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::ClusterError;
-use super::seen_workload::{self, api};
+use super::policies::{get, workloads};
+use super::seen_workload::{self, SeenWorkload, api};
 use super::workloads::{Set, sets, unread, view, with_sets};
+use crate::core::adopt::argo::MIN_COLLISION_COUNT;
+use crate::core::adopt::quote_quantities;
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-
-/// The label that its controller gives to `ReplicaSets` and their pods.
-pub(super) const HASH: &str = "rollouts-pod-template-hash";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -17,12 +20,14 @@ struct Status {
     current_pod_hash: Option<String>,
     #[serde(rename = "stableRS")]
     stable: Option<String>,
+    collision_count: i64,
 }
 
 /// The Rollout; `None` when there is none of that name, or no such kind.
 pub(super) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
     let namespace = &reference.namespace;
-    let found = api::<Status>(client, WorkloadKind::Rollout, namespace).get_opt(&reference.name).await;
+    let found = get(client, workloads(reference).get(&reference.name, &GetParams::default())).await;
+    let found = found.and_then(|found| found.map(decode).transpose());
     let Some(mut found) = found.map_err(|error| unread(reference, &error))? else { return Ok(None) };
     if let Some(of) = found.spec.workload_ref.take_if(|of| of.kind == WorkloadKind::Deployment.name()) {
         let deployments = api::<seen_workload::Status>(client, WorkloadKind::Deployment, namespace);
@@ -35,5 +40,53 @@ pub(super) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let is_stable = |set: &&Set| status.stable.is_none() || set.template_hash == status.stable;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
     let is_paused = view.is_paused || status.current_pod_hash != status.stable;
-    Ok(Some(WorkloadView { template_hash: status.current_pod_hash, pod_owners, is_paused, ..with_sets(view, sets) }))
+    let needed = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
+    let stale_hash = needed.filter(|needed| *needed > status.collision_count);
+    Ok(Some(WorkloadView {
+        template_hash: status.current_pod_hash,
+        pod_owners,
+        is_paused,
+        stale_hash,
+        ..with_sets(view, sets)
+    }))
+}
+
+fn decode(mut rollout: Value) -> kube::Result<SeenWorkload<Status>> {
+    quote_quantities(&mut rollout);
+    serde_json::from_value(rollout).map_err(kube::Error::SerdeError)
+}
+
+/// For a ReplicaSet whose resources were edited, the lowest `collisionCount` at which its hash label no longer selects it.
+pub(super) fn min_collision_count(set: &ObjectMeta) -> Option<i64> {
+    if let Some(count) = set.annotations.as_ref().and_then(|all| all.get(MIN_COLLISION_COUNT)) {
+        return count.parse().ok();
+    }
+    // Earlier versions left no annotation. Their field manager owns resources, but not the selector, as the creator does.
+    let mut owned =
+        set.managed_fields.iter().flatten().filter_map(|entry| Some(&entry.fields_v1.as_ref()?.0["f:spec"]));
+    owned
+        .any(|spec| spec.get("f:selector").is_none() && spec["f:template"].to_string().contains("\"f:resources\""))
+        .then_some(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    fn owning(spec: &[&str]) -> Value {
+        let fields = json!({"f:spec": {"f:containers": {"k:{\"name\":\"app\"}": {"f:resources": {}}}}});
+        let spec = spec.iter().map(|key| ((*key).to_owned(), fields.clone())).collect::<Value>();
+        json!({"fieldsV1": {"f:spec": spec}})
+    }
+
+    #[rstest]
+    #[case::unedited(json!({"managedFields": [owning(&["f:selector", "f:template"]), owning(&["f:replicas"])]}), None)]
+    #[case::earlier_version(json!({"managedFields": [owning(&["f:selector"]), owning(&["f:template"])]}), Some(1))]
+    #[case::annotated(json!({"annotations": {MIN_COLLISION_COUNT: "0"}, "managedFields": [owning(&["f:template"])]}), Some(0))]
+    fn an_edited_replica_set_is_recognized(#[case] metadata: Value, #[case] want: Option<i64>) {
+        assert_eq!(min_collision_count(&serde_json::from_value(metadata).unwrap()), want);
+    }
 }

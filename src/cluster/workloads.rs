@@ -14,6 +14,7 @@ use super::seen_pod::Block;
 use super::seen_workload::{SeenWorkload, Status, api, resource};
 use super::translate::template_resources;
 use super::{ClusterError, argo};
+use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
 use crate::core::persist::{Delivery, Owner, REVISION};
 use crate::core::workload::{Relative, Rival, WorkloadKind, WorkloadRef, WorkloadView};
 
@@ -148,11 +149,12 @@ pub(super) struct Set {
     has_pods: bool,
     revision: u64,
     pub template_hash: Option<String>,
+    pub min_collision_count: Option<i64>,
 }
 
 impl Set {
     pub(super) fn of(set: &SeenWorkload) -> Option<Self> {
-        let (meta, hashes) = (&set.metadata, [argo::HASH, "pod-template-hash"]);
+        let (meta, hashes) = (&set.metadata, [ROLLOUT_HASH, "pod-template-hash"]);
         let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
         Some(Self {
             uid: meta.uid.clone()?,
@@ -160,6 +162,9 @@ impl Set {
             name: meta.name.clone()?,
             has_pods: set.spec.replicas != Some(0),
             revision: revision_number(meta),
+            min_collision_count: (owner.kind == WorkloadKind::Rollout.name())
+                .then(|| argo::min_collision_count(meta))
+                .flatten(),
             template_hash: hashes.iter().find_map(|name| meta.labels.as_ref()?.get(*name).cloned()),
         })
     }
@@ -232,6 +237,7 @@ pub(super) fn view<S: Clone>(reference: &WorkloadRef, found: &SeenWorkload<S>) -
         pod_labels: of_pods.and_then(|meta| meta.labels.clone()).unwrap_or_default(),
         rivals: owner_of(meta),
         relatives: Vec::new(),
+        stale_hash: None,
         is_paused: spec.paused == Some(true),
         delivery: Delivery::of(&json!(meta)),
     }

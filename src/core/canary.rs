@@ -1,10 +1,13 @@
 //! A Rollout of Argo Rollouts in the middle of an update: its stable pods are about to be replaced, and its canaries are judged
 //! by somebody else.
 
+use super::journal::Record;
 use super::objection::Objection;
 use super::persist::Persist;
 use super::plan::Plan;
 use super::refusal::Concern;
+use super::rollout::observation::{Observation, WorkloadSighting};
+use super::rollout::outcome::Ending;
 use super::workload::{WorkloadKind, WorkloadRef};
 
 /// Why a run may not begin now.
@@ -27,6 +30,20 @@ pub fn without_policy(workload: &WorkloadRef, persist: Persist) -> Option<Object
     (is_by_policy && workload.kind == WorkloadKind::Rollout).then(|| {
         Objection::new(sentence).hint("--persist=adopt puts the values into its template, and no pod is replaced")
     })
+}
+
+/// The `collisionCount` that repairs a Rollout after an adoption by an earlier version. After a rollback the hash is correct again.
+pub fn stale_hash(observation: &Observation<'_>, record: &Record) -> Option<i64> {
+    let WorkloadSighting::Present(workload) = observation.workload else { return None };
+    workload.stale_hash.filter(|_| record.summaries(observation.now).iter().any(|run| run.ending == Ending::Persisted))
+}
+
+/// The command that sets `status.collisionCount`.
+pub fn repair_command(workload: &WorkloadRef, count: i64) -> String {
+    format!(
+        r#"kubectl patch rollouts.argoproj.io {} -n {} --subresource=status --type=merge -p '{{"status":{{"collisionCount":{count}}}}}'"#,
+        workload.name, workload.namespace
+    )
 }
 
 /// How to see where it stands.

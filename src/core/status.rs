@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::adopt::{Progress, fit};
+use super::canary;
 use super::evidence::Checks;
 use super::evidence::recheck::{self, UnhealthyPod};
 use super::journal::{Record, Run, Stage};
@@ -47,6 +48,8 @@ pub struct Status {
     pub born_with: ContainerResources,
     /// Pods that have crashed at the last validated values, replacements included. Sorted by name.
     pub unhealthy: Vec<UnhealthyPod>,
+    /// See [`WorkloadView::stale_hash`](super::workload::WorkloadView::stale_hash).
+    pub stale_hash: Option<i64>,
 }
 
 /// The holder of a workload's lease.
@@ -192,6 +195,7 @@ pub fn status(
         WorkloadSighting::Gone(_) => (None, true, None),
     };
     Status {
+        stale_hash: canary::stale_hash(observation, &record),
         unhealthy: recheck::since_validation(&record, observation.pods.values(), observation.now),
         workload,
         gone,

@@ -98,6 +98,7 @@ pub fn workload(template: &str) -> WorkloadView {
         pod_labels: BTreeMap::new(),
         rivals: Vec::new(),
         relatives: Vec::new(),
+        stale_hash: None,
         is_paused: false,
         delivery: None,
     }

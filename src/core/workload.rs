@@ -155,6 +155,9 @@ pub struct WorkloadView {
     pub rivals: Vec<Rival>,
     /// Workloads that share its pods: a Deployment's non-empty ReplicaSets, or a ReplicaSet's Deployment.
     pub relatives: Vec<Relative>,
+    /// Set for an Argo Rollout whose edited stable ReplicaSet is still selected by the hash of its old template: the
+    /// `status.collisionCount` that retires that hash.
+    pub stale_hash: Option<i64>,
     /// New pods may come from an older template: a paused Deployment, or a StatefulSet with a `partition`.
     pub is_paused: bool,
     /// The tool that manages its manifest, such as Flux, Argo CD or Helm.

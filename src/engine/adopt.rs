@@ -12,7 +12,10 @@ use super::keep::clear;
 use crate::clock::Clock;
 use crate::cluster::adoptions::Wrote;
 use crate::cluster::{Cluster, ClusterError};
-use crate::core::adopt::{Adoption, Answer, Awaited, Begun, Next, Order, Scene, Task, Write, begin, next, undo};
+use crate::core::adopt::{
+    Adoption, Answer, Awaited, Begun, Next, Order, Scene, Task, Write, begin, disown_strategy, next, preview, undo,
+    unpause,
+};
 
 /// A controller answers within a second; a busy one takes some.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -27,6 +30,9 @@ const RETRY: Duration = Duration::from_secs(2);
 
 /// So many labels are on their way at once.
 const AT_ONCE: usize = 16;
+
+/// An adoption needs at most five rounds of writes. Many more mean that a controller or a webhook reverts them.
+const MAX_ROUNDS: usize = 20;
 
 /// Between who holds a workload and who brings its manifest.
 #[derive(Clone, Debug)]
@@ -76,7 +82,21 @@ impl<C: Cluster + Sync> Hands<'_, C> {
         match &order.task {
             Task::Begin { until } => self.begin(order, *until).await,
             Task::Undo(earlier) => self.undo(order, earlier).await,
-            Task::Perform(adoption) => self.perform(order, adoption).await,
+            Task::Perform(adoption) => {
+                let answer = match self.perform(order, adoption).await {
+                    Answer::Stuck(why) if adoption.undoes => self.force_release(order, adoption, why).await,
+                    answer => answer,
+                };
+                if !adoption.strategy.is_null()
+                    && matches!(answer, Answer::Done | Answer::Rolls { .. } | Answer::Released { .. })
+                {
+                    // Best effort: the only consequence of a failure is a conflict that names its own remedy.
+                    let _ = self
+                        .write_until_done(order, |seen| disown_strategy(seen, self.cluster.workload_manager()))
+                        .await;
+                }
+                answer
+            }
         }
     }
 
@@ -115,12 +135,11 @@ impl<C: Cluster + Sync> Hands<'_, C> {
 
     /// Asks what admission makes of the first write: a template that comes out otherwise would replace every pod.
     async fn rehearsed(&self, order: &Order, adoption: Adoption, seen: &Scene) -> Answer {
-        let Next::Write(writes) = next(&adoption, seen) else { return Answer::Begun(Box::new(adoption)) };
-        for write in writes.iter().filter(|write| matches!(write, Write::Workload(_))) {
+        for write in &preview(&adoption, seen) {
             match self.cluster.write(&order.workload, write, true).await {
                 Err(error) => return Answer::Refused(error.to_string()),
                 Ok(Wrote::Refused(why)) => return Answer::Refused(why),
-                Ok(Wrote::Done(answer)) if adoption.is_altered(&answer) => {
+                Ok(Wrote::Done(answer)) if adoption.is_altered(seen, write, &answer) => {
                     let why =
                         "an admission webhook or policy changes the template on its way, which would replace every pod";
                     return Answer::Refused(format!("{}: {why}", order.workload));
@@ -132,7 +151,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
     }
 
     async fn perform(&self, order: &Order, adoption: &Adoption) -> Answer {
-        let mut progress = Instant::now();
+        let (mut progress, mut rounds) = (Instant::now(), 0);
         loop {
             let seen = match self.scene(order, &mut progress).await {
                 Ok(seen) => seen,
@@ -163,14 +182,40 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                     ));
                 }
                 Next::Wait(Awaited::Controller) => tokio::time::sleep(LOOK_EVERY).await,
+                Next::Write(_) if rounds == MAX_ROUNDS => {
+                    return Answer::Stuck(format!(
+                        "a controller or webhook keeps reverting the changes to {}",
+                        order.workload
+                    ));
+                }
                 Next::Write(writes) => match self.write(order, writes).await {
-                    Ok(true) => progress = Instant::now(),
+                    Ok(true) => (progress, rounds) = (Instant::now(), rounds + 1),
                     Ok(false) if progress.elapsed() < PATIENCE => tokio::time::sleep(LOOK_EVERY).await,
                     Ok(false) => return Answer::Stuck(format!("{} changes all the time", order.workload)),
                     Err(why) => return Answer::Stuck(why),
                 },
             }
         }
+    }
+
+    /// Releases a workload whose undo is stuck. A rollout is better than a workload that silently ignores every later deployment.
+    async fn force_release(&self, order: &Order, adoption: &Adoption, why: String) -> Answer {
+        match self.write_until_done(order, |seen| unpause(adoption, seen)).await {
+            Ok(seen) => Answer::Released { why, has: adoption.is_in(&seen) },
+            Err(answer) => answer,
+        }
+    }
+
+    /// Performs `write` until it returns `None`, and returns the state at that point.
+    async fn write_until_done(&self, order: &Order, write: impl Fn(&Scene) -> Option<Write>) -> Result<Scene, Answer> {
+        for _ in 0..MAX_ROUNDS {
+            let seen = self.scene(order, &mut Instant::now()).await?;
+            let Some(write) = write(&seen) else { return Ok(seen) };
+            if !self.write(order, vec![write]).await.map_err(Answer::Stuck)? {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        }
+        Err(Answer::Stuck(format!("cannot release {}: it keeps changing", order.workload)))
     }
 
     /// Comes back when the workload says something else than was seen, or when it is time to let go.

@@ -48,6 +48,7 @@ pub fn workload() -> WorkloadView {
         pod_labels: BTreeMap::new(),
         rivals: Vec::new(),
         relatives: Vec::new(),
+        stale_hash: None,
         is_paused: false,
         delivery: None,
     }

@@ -11,7 +11,7 @@ use crate::core::status::{Operator, PodStatus, Status, command, ending_word, sta
 /// The full status, including every pod.
 pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
     let status = view.status;
-    let fields = json!({
+    let mut fields = json!({
         "kind": "Status",
         "context": view.context,
         "workload": status.workload,
@@ -29,6 +29,9 @@ pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
         })),
         "denied": status.record.folded.denied.keys().collect::<Vec<_>>(),
     });
+    if let Some(count) = status.stale_hash {
+        fields["staleHash"] = json!({"repair": crate::core::canary::repair_command(&status.workload, count)});
+    }
     Document::with_pods(fields, &status.pods, |pod| pod_json(status, pod))
 }
 

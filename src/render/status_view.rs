@@ -99,6 +99,10 @@ fn head(view: &StatusView<'_>, page: &mut Page) {
     if status.foreign_record {
         page.field("note", "ignoring the record of a deleted workload with the same name");
     }
+    if let Some(count) = status.stale_hash {
+        page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
+        page.field("repair", &text::clean(&crate::core::canary::repair_command(&status.workload, count)));
+    }
     page.field("held by", &holder(&status.operator, view.now));
 }
 

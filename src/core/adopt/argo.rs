@@ -1,58 +1,134 @@
-//! What is special about a Rollout of Argo Rollouts while its template changes.
+//! Adoption for an Argo Rollouts `Rollout` (checked against controller 1.10.2).
 //!
-//! Its controller makes a `ReplicaSet` for every template that it sees, also while the Rollout is paused, and knows each by a hash.
-//! Its status names two of them: that of the present template, and the stable one, whose pods have passed every canary. Only
-//! where they are one, no pod is to be replaced. Seen with version 1.10.2.
+//! The controller finds the ReplicaSet of a template by its hash label, and only then by comparing templates. The stable ReplicaSet
+//! keeps its label, because selectors are immutable and Services, traffic routers and analyses refer to it. The old manifest would
+//! therefore select the edited ReplicaSet and change nothing. `status.collisionCount` is an input of the hash, so incrementing it
+//! retires every existing label. The controller then compares templates, as it does after an upgrade that changes its hash function.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::next::{Awaited, LET_GO, Next, bring, forget, free, let_roll};
-use super::scene::{ReplicaSet, Scene};
+use super::canonical::{canonical, difference};
+use super::next::{Awaited, LET_GO, Next, Write, bring, forget, free, guarded, let_roll};
+use super::scene::{ReplicaSet, Scene, without_blocks};
 use super::{Adoption, Template};
 
-/// The label that its controller gives to `ReplicaSets` and their pods.
-const HASH: &str = "rollouts-pod-template-hash";
+/// The label that the controller puts on ReplicaSets and their pods.
+pub const HASH: &str = "rollouts-pod-template-hash";
 
-/// Whether every pod is one of the present template.
+/// Annotation of an edited ReplicaSet: the lowest `status.collisionCount` at which its hash label no longer selects it.
+pub const MIN_COLLISION_COUNT: &str = "kapr.dev/min-collision-count";
+
+/// Annotation of a ReplicaSet: the labels and annotations that `stableMetadata` has added to its template.
+const EPHEMERAL_METADATA: &str = "rollout.argoproj.io/ephemeral-metadata";
+
+/// Canary steps that have no effect while the Rollout is paused.
+const PASSIVE_STEPS: [&str; 3] = ["setWeight", "pause", "setCanaryScale"];
+
+/// Whether the stable ReplicaSet is the current one, and no other has pods.
 pub(super) fn is_whole(seen: &Scene) -> bool {
     let status = &seen.workload["status"];
     status["stableRS"].is_string() && status["stableRS"] == status["currentPodHash"] && seen.alive().count() <= 1
 }
 
-fn named<'a>(seen: &'a Scene, field: &str) -> Option<&'a ReplicaSet> {
+pub(super) fn named<'a>(seen: &'a Scene, field: &str) -> Option<&'a ReplicaSet> {
     let hash = seen.workload["status"].get(field).filter(|hash| hash.is_string())?;
     seen.sets.iter().find(|set| set.meta("labels")[HASH] == *hash)
 }
 
-/// The generation that the controller has looked at: text here, a number everywhere else.
+/// `status.observedGeneration`, which is a string in a Rollout.
 pub(super) fn observed(status: &Value) -> Option<i64> {
     status["observedGeneration"].as_str()?.parse().ok()
 }
 
-/// The template is what it shall be: the stable `ReplicaSet` becomes that of it.
+/// Why the Rollout's strategy rules out an adoption, as a predicate of the workload.
+pub(super) fn unsupported_strategy(seen: &Scene) -> Option<String> {
+    let strategy = &seen.workload["spec"]["strategy"];
+    let canary = &strategy["canary"];
+    if !canary.is_object() || strategy["blueGreen"].is_object() {
+        return Some("is not a canary Rollout: pausing a blue-green Rollout does not stop its update".to_owned());
+    }
+    if canary["antiAffinity"].as_object().is_some_and(|rules| !rules.is_empty()) {
+        return Some("sets antiAffinity, which Argo Rollouts would apply to the stable pods themselves".to_owned());
+    }
+    let action = canary["steps"][0].as_object()?.keys().find(|action| !PASSIVE_STEPS.contains(&action.as_str()))?;
+    Some(format!("starts with a canary step ({action}) that Argo Rollouts runs even while paused"))
+}
+
+/// Why the controller would not recognize the stable ReplicaSet by its template, as a predicate of the workload.
+pub(super) fn mismatch(seen: &Scene, adoption: &Adoption) -> Option<String> {
+    let stable = named(seen, "stableRS")?;
+    let mut live = without_blocks(&stable.0["spec"]["template"], &adoption.want);
+    let ephemeral = stable.meta("annotations")[EPHEMERAL_METADATA].as_str();
+    let ephemeral = ephemeral.and_then(|text| serde_json::from_str::<Value>(text).ok()).unwrap_or_default();
+    for kind in ["labels", "annotations"] {
+        if let Some(entries) = live.get_mut("metadata").and_then(|meta| meta.get_mut(kind)?.as_object_mut()) {
+            entries.retain(|key, _| key != HASH && ephemeral[kind].get(key).is_none());
+        }
+    }
+    let desired = without_blocks(&seen.workload["spec"]["template"], &adoption.want);
+    let path = difference(&canonical(live), &canonical(desired))?;
+    Some(format!(
+        "differs from its ReplicaSet {} in .spec.template{path}, so Argo Rollouts would replace the pods",
+        stable.name()
+    ))
+}
+
+fn collision_count(seen: &Scene) -> i64 {
+    seen.workload["status"]["collisionCount"].as_i64().unwrap_or(0)
+}
+
+fn min_collision_count(set: &ReplicaSet) -> Option<i64> {
+    set.meta("annotations")[MIN_COLLISION_COUNT].as_str()?.parse().ok()
+}
+
+/// The write that retires the hash label of an edited ReplicaSet, unless that is done.
+pub(super) fn retire_hash(seen: &Scene) -> Option<Write> {
+    let count =
+        seen.sets.iter().filter_map(min_collision_count).max().filter(|count| *count > collision_count(seen))?;
+    let operation = json!({"op": "add", "path": "/status/collisionCount", "value": count});
+    Some(Write::Status(guarded(seen.version(), vec![operation])))
+}
+
+/// Copies the template's resources to the stable ReplicaSet and, in the same patch, notes that its hash label is stale.
+fn edit(adoption: &Adoption, seen: &Scene, stable: &ReplicaSet, template: &Template) -> Option<Write> {
+    let count = collision_count(seen);
+    // Undoing an unfinished edit makes the label correct again.
+    let is_restored = adoption.undoes && min_collision_count(stable).is_some_and(|needed| needed > count);
+    let mut annotations = stable.meta("annotations").clone();
+    annotations[MIN_COLLISION_COUNT] = (count + i64::from(!is_restored)).to_string().into();
+    bring(
+        stable,
+        template,
+        &adoption.want,
+        Some(json!({"op": "add", "path": "/metadata/annotations", "value": annotations})),
+    )
+}
+
+/// The template has the values: makes the stable ReplicaSet the current one again.
 pub(super) fn settle(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
     if !seen.is_observed() {
         return Next::Wait(Awaited::Controller);
     }
     let Some(stable) = named(seen, "stableRS") else { return free(adoption, seen) };
     let is_settled = stable.has_blocks_of(template, &adoption.want);
-    if !seen.is_held() {
-        return if is_settled && is_whole(seen) { free(adoption, seen) } else { Next::Rolls(LET_GO.to_owned()) };
+    let is_current = is_settled && is_whole(seen);
+    if !seen.is_held() && !is_current {
+        return let_roll(adoption, seen, LET_GO.to_owned());
     }
     if seen.alive().any(|set| set.name() != stable.name()) {
         return let_roll(adoption, seen, "its pods are of another template".to_owned());
     }
-    // The controller would prefer the one that it has made for the new template.
-    let twin = named(seen, "currentPodHash").filter(|newest| newest.name() != stable.name());
-    let mut writes = twin.map(forget).into_iter().collect::<Vec<_>>();
-    if !is_settled {
-        writes.extend(bring(stable, template, &adoption.want));
-    }
-    if !writes.is_empty() {
-        Next::Write(writes)
-    } else if is_whole(seen) && seen.is_taken_up() {
-        free(adoption, seen)
-    } else {
-        Next::Wait(Awaited::Controller)
+    // One write at a time. The controller creates an empty ReplicaSet for the new template even while paused, and would create it
+    // again if it saw the deletion before the edit.
+    let duplicate = named(seen, "currentPodHash").filter(|current| current.name() != stable.name());
+    let write = if is_settled { duplicate.map(forget) } else { edit(adoption, seen, stable, template) };
+    match write {
+        Some(write) => Next::Write(vec![write]),
+        None if is_whole(seen) && seen.is_taken_up() => free(adoption, seen),
+        None => Next::Wait(Awaited::Controller),
     }
 }
+
+#[cfg(test)]
+#[path = "argo_tests.rs"]
+mod tests;

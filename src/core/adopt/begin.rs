@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use super::scene::Scene;
+use super::scene::{Scene, exact_rest};
 use super::{Adoption, argo, has};
 use crate::core::persist::Block;
 use crate::core::resources::ContainerResources;
@@ -60,6 +60,9 @@ fn of_blocks(
     had: BTreeMap<String, Block>,
     until: Option<Timestamp>,
 ) -> Begun {
+    if let Some(why) = unsupported_strategy(seen) {
+        return Begun::Refused(format!("{why}; change its manifest instead, which replaces the pods"));
+    }
     if seen.kind.has_replica_sets() && seen.is_held() {
         let resume =
             if seen.kind == WorkloadKind::Rollout { "kubectl argo rollouts resume" } else { "kubectl rollout resume" };
@@ -72,7 +75,32 @@ fn of_blocks(
         return Begun::Refused(why);
     }
     let (rest, strategy) = (seen.rest(&want), seen.strategy().clone());
-    Begun::Adoption(Box::new(Adoption { want, had, strategy, rest, until, undoes: false }))
+    let exact_rest = Some(exact_rest(seen.kind, &seen.workload["spec"]["template"], &want));
+    let adoption = Adoption { want, had, strategy, rest, exact_rest, until, undoes: false };
+    match argo::mismatch(seen, &adoption).or_else(|| stalled_partition(seen)) {
+        Some(why) => Begun::Refused(why),
+        None => Begun::Adoption(Box::new(adoption)),
+    }
+}
+
+/// Only strategies that are known to keep their pods during an adoption are allowed.
+fn unsupported_strategy(seen: &Scene) -> Option<String> {
+    let (field, supported) = match seen.kind {
+        WorkloadKind::Deployment => ("strategy", ["RollingUpdate", "Recreate"]),
+        WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => ("updateStrategy", ["RollingUpdate", "OnDelete"]),
+        WorkloadKind::Rollout => return argo::unsupported_strategy(seen),
+        WorkloadKind::ReplicaSet | WorkloadKind::Job => return None,
+    };
+    let name = seen.workload["spec"][field]["type"].as_str().filter(|name| !supported.contains(name))?;
+    Some(format!("has {field} {name}, but adopt supports only {}", supported.join(" and ")))
+}
+
+/// Ordinals below a partition are created from `currentRevision`, which would keep the old values.
+fn stalled_partition(seen: &Scene) -> Option<String> {
+    let has_partition = seen.strategy()["rollingUpdate"]["partition"].as_i64().is_some_and(|partition| partition > 0);
+    (has_partition && !seen.is_complete()).then(|| {
+        "has a partition and pods that are missing, not ready or terminating: wait until all are ready".to_owned()
+    })
 }
 
 /// Pods of an older template would be taken for those of the new one.

@@ -59,6 +59,25 @@ fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] why: &st
     assert!(begun(&seen).is_ok(), "a partition or OnDelete alone is the user's own business");
 }
 
+#[rstest]
+#[case(WorkloadKind::StatefulSet, "updateStrategy", json!({"type": "Recreate"}), Some("has updateStrategy Recreate"))]
+#[case(WorkloadKind::DaemonSet, "updateStrategy", json!({"type": "Surge"}), Some("has updateStrategy Surge"))]
+#[case(WorkloadKind::Deployment, "strategy", json!({"type": "InPlace"}), Some("has strategy InPlace"))]
+#[case(WorkloadKind::Deployment, "strategy", json!({"type": "Recreate"}), None)]
+#[case::missing_pod(WorkloadKind::StatefulSet, "updateStrategy", json!({"rollingUpdate": {"partition": 1}}), Some("has a partition"))]
+fn only_known_strategies_are_allowed(
+    #[case] kind: WorkloadKind,
+    #[case] field: &str,
+    #[case] strategy: Value,
+    #[case] want: Option<&str>,
+) {
+    let mut seen = Scene { kind, ..deployment("20m", "20m") };
+    seen.workload["spec"][field] = strategy;
+    let refusal = begun(&seen).err();
+    assert_eq!(refusal.is_some(), want.is_some(), "{refusal:?}");
+    assert!(refusal.unwrap_or_default().starts_with(want.unwrap_or_default()));
+}
+
 #[test]
 fn what_is_over_is_taken_back_only_where_the_template_has_it() {
     let seen = deployment("20m", "20m");

@@ -5,17 +5,23 @@
 //! seen, not remembered. Only what cannot be seen any more once the workload is held is recorded. Nothing here talks to
 //! a cluster.
 
-mod argo;
+pub mod argo;
 mod begin;
+mod canonical;
+mod defaulting;
 pub mod fit;
 mod next;
 mod order;
+mod ownership;
 pub mod request;
 mod scene;
 
 pub use begin::{Begun, begin, undo};
-pub use next::{Awaited, Next, Write, next, release};
+pub use canonical::quote_quantities;
+pub use defaulting::with_live_requests;
+pub use next::{Awaited, Next, Write, next, preview, unpause};
 pub use order::{Answer, Order, Task};
+pub use ownership::disown_strategy;
 pub use scene::{ReplicaSet, Scene};
 
 use std::collections::BTreeMap;
@@ -25,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::persist::{Block, Template};
+use super::workload::WorkloadKind;
 
 /// What is to become of a template, and of the workload around it. Recorded before the first write.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -39,6 +46,9 @@ pub struct Adoption {
     pub strategy: Value,
     /// All else that the template says, as a digest: a manifest that changes more is an ordinary rollout.
     pub rest: String,
+    /// The same digest by the controller's own rules, under which `securityContext: {}` differs from none. Absent in older records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exact_rest: Option<String>,
     /// Somebody else brings the manifest, and is waited for until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
@@ -84,11 +94,26 @@ impl Adoption {
         seen.template().is_some_and(|template| has(&template, &self.want))
     }
 
-    /// Whether a workload came back from the API server with another template than the one that was written.
-    pub fn is_altered(&self, answer: &Value) -> bool {
-        let is_written =
-            Template::of(answer).is_some_and(|template| has(&template, &self.want) || self.until.is_some());
-        !is_written || scene::rest(&answer["spec"]["template"], &self.want) != self.rest
+    /// Whether the template is unchanged apart from the adopted resources.
+    fn has_same_rest(&self, kind: WorkloadKind, workload: &Value) -> bool {
+        let template = &workload["spec"]["template"];
+        match &self.exact_rest {
+            Some(digest) => scene::exact_rest(kind, template, &self.want) == *digest,
+            None => scene::rest(template, &self.want) == self.rest,
+        }
+    }
+
+    /// Whether admission changed the template in `answer`, the response to a dry run of `write`.
+    pub fn is_altered(&self, seen: &Scene, write: &Write, answer: &Value) -> bool {
+        let has_values = Template::of(answer).is_some_and(|template| has(&template, &self.want));
+        match write {
+            Write::Workload(_) => !(has_values || self.until.is_some()) || !self.has_same_rest(seen.kind, answer),
+            Write::ReplicaSet { name, .. } => {
+                let rest = |set: &Value| scene::without_blocks(&set["spec"]["template"], &self.want);
+                !has_values || seen.sets.iter().any(|set| set.name() == name && rest(&set.0) != rest(answer))
+            }
+            Write::Status(_) | Write::ForgetReplicaSet { .. } | Write::Pod { .. } => false,
+        }
     }
 }
 

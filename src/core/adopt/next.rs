@@ -49,6 +49,8 @@ pub enum Awaited {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Write {
     Workload(Value),
+    /// The status subresource of a Rollout.
+    Status(Value),
     ReplicaSet {
         name: String,
         patch: Value,
@@ -69,7 +71,7 @@ pub fn next(adoption: &Adoption, seen: &Scene) -> Next {
     let Some(template) = seen.template() else {
         return Next::Rolls("its template cannot be read".to_owned());
     };
-    let same_rest = seen.rest(&adoption.want) == adoption.rest;
+    let same_rest = adoption.has_same_rest(seen.kind, &seen.workload);
     if same_rest && has(&template, &adoption.want) {
         return settle(adoption, seen, &template);
     }
@@ -92,8 +94,21 @@ pub fn next(adoption: &Adoption, seen: &Scene) -> Next {
     }
 }
 
-/// Lets the workload go, if it is held, with the template that it has.
-pub fn release(adoption: &Adoption, seen: &Scene) -> Option<Write> {
+/// The writes to try as a dry run before anything changes: the first one, and the edit of the ReplicaSet that follows it.
+pub fn preview(adoption: &Adoption, seen: &Scene) -> Vec<Write> {
+    let Next::Write(mut writes) = next(adoption, seen) else { return Vec::new() };
+    writes.retain(|write| matches!(write, Write::Workload(_)));
+    let set = if seen.kind == WorkloadKind::Rollout { argo::named(seen, "stableRS") } else { seen.current() };
+    writes.extend(set.and_then(|set| patch_set(set, &adoption.want, None)));
+    writes
+}
+
+/// The next write that releases the workload with its current template; `None` once it is released.
+fn release(adoption: &Adoption, seen: &Scene) -> Option<Write> {
+    argo::retire_hash(seen).or_else(|| unpause(adoption, seen))
+}
+
+pub fn unpause(adoption: &Adoption, seen: &Scene) -> Option<Write> {
     seen.is_held_for(adoption).then(|| {
         let operation = match seen.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => json!({"op": "remove", "path": "/spec/paused"}),
@@ -147,7 +162,7 @@ fn settle_sets(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
     let is_twin = |set: &&ReplicaSet| set.name() != current.name() && set.is_of(template, rest, touched);
     let mut writes = seen.sets.iter().filter(is_twin).map(forget).collect::<Vec<_>>();
     if !is_settled {
-        let Some(write) = bring(current, template, touched) else { return free(adoption, seen) };
+        let Some(write) = bring(current, template, touched, None) else { return free(adoption, seen) };
         writes.push(write);
     }
     if !writes.is_empty() {
@@ -157,10 +172,19 @@ fn settle_sets(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
 }
 
 /// Gives a `ReplicaSet` the blocks that the template has.
-pub(super) fn bring(set: &ReplicaSet, template: &Template, touched: &BTreeMap<String, Block>) -> Option<Write> {
-    let own = Template::of(&set.0)?;
+pub(super) fn bring(
+    set: &ReplicaSet,
+    template: &Template,
+    touched: &BTreeMap<String, Block>,
+    also: Option<Value>,
+) -> Option<Write> {
     let now = touched.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
-    let patch = guarded(set.meta("resourceVersion"), blocks(&own, &now).collect());
+    patch_set(set, &now, also)
+}
+
+fn patch_set(set: &ReplicaSet, want: &BTreeMap<String, Block>, also: Option<Value>) -> Option<Write> {
+    let own = Template::of(&set.0)?;
+    let patch = guarded(set.meta("resourceVersion"), blocks(&own, want).chain(also).collect());
     Some(Write::ReplicaSet { name: set.name().to_owned(), patch })
 }
 
@@ -183,8 +207,7 @@ fn settle_pods(adoption: &Adoption, seen: &Scene) -> Next {
     // Until then a pod that is made anew is of the old revision, and would be replaced later.
     let status = &seen.workload["status"];
     let follows = seen.kind == WorkloadKind::StatefulSet && seen.strategy()["type"] != "OnDelete";
-    let is_behind =
-        follows && status["currentRevision"] != status["updateRevision"] && seen.pods.iter().all(PodView::is_ready);
+    let is_behind = follows && status["currentRevision"] != status["updateRevision"] && seen.is_complete();
     if seen.is_held() && (is_behind || !seen.is_taken_up()) {
         return Next::Wait(Awaited::Controller);
     }
@@ -228,7 +251,7 @@ fn patch(seen: &Scene, operations: Vec<Value>) -> Write {
 }
 
 /// For the object as it was seen and no other: the API server answers 409 where it has changed since.
-fn guarded(version: &Value, operations: Vec<Value>) -> Value {
+pub(super) fn guarded(version: &Value, operations: Vec<Value>) -> Value {
     let guard = json!({"op": "add", "path": "/metadata/resourceVersion", "value": version});
     Value::Array([vec![guard], operations].concat())
 }

@@ -157,45 +157,50 @@ fn pods_of_a_set_are_named_after_the_new_template(#[case] kind: WorkloadKind, #[
     assert_eq!(next(&adoption, &seen), Next::Done);
 }
 
-/// Its controller has made a `ReplicaSet` for the new template, although it was paused.
-#[test]
-fn a_rollout_of_argo_keeps_its_stable_replica_set() {
-    let named = |name: &str, cpu: &str, replicas: u32| {
-        let mut set = replica_set(name, cpu, replicas);
-        set.0["metadata"]["labels"] = json!({"rollouts-pod-template-hash": name});
-        // The API server has added what a custom resource leaves out.
-        set.0["spec"]["template"]["spec"]["dnsPolicy"] = "ClusterFirst".into();
-        set
-    };
-    let mut seen = Scene { kind: WorkloadKind::Rollout, sets: vec![named("one", OLD, 3)], ..deployment(OLD) };
-    let status = |newest: &str, updated: u32| json!({"observedGeneration": "2", "stableRS": "one", "currentPodHash": newest, "replicas": 3, "updatedReplicas": updated});
-    seen.workload["status"] = status("one", 3);
+#[rstest::rstest]
+#[case(deployment(OLD))]
+#[case(set(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"})))]
+fn an_added_empty_struct_is_a_normal_rollout(#[case] mut seen: Scene) {
     let adoption = adoption(&seen);
-    assert_eq!(written(next(&adoption, &seen))[0], ("/spec/paused".to_owned(), true.into()));
-    seen.workload["spec"]["paused"] = true.into();
     seen.workload["spec"]["template"] = template(NEW, "web:1");
-    seen.workload["metadata"]["generation"] = 3.into();
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller), "what it makes is not there yet");
+    seen.workload["spec"]["template"]["spec"]["containers"][1]["securityContext"] = json!({});
+    let Next::Rolls(why) = next(&adoption, &seen) else { panic!("adopted") };
+    assert!(why.contains("more than the"), "{why}");
+}
 
-    seen.workload["metadata"]["generation"] = 2.into();
-    seen.workload["status"] = status("two", 0);
-    seen.sets.push(named("two", NEW, 0));
-    let Next::Write(writes) = next(&adoption, &seen) else { panic!("nothing to write") };
-    assert!(matches!(&writes[0], Write::ForgetReplicaSet { name, .. } if name == "two"), "{writes:?}");
-    assert!(matches!(&writes[1], Write::ReplicaSet { name, .. } if name == "one"), "{writes:?}");
+#[test]
+fn a_record_without_the_exact_digest_can_be_resumed() {
+    let seen = deployment(OLD);
+    let adoption = Adoption { exact_rest: None, ..adoption(&seen) };
+    assert_eq!(written(next(&adoption, &seen))[0], ("/spec/paused".to_owned(), true.into()));
+}
 
-    seen.sets = vec![named("one", NEW, 3)];
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller), "let go now, it would replace every pod");
-    seen.workload["status"] = status("one", 3);
-    assert_eq!(written(next(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)]);
-    seen.workload["spec"]["paused"] = Value::Null;
-    assert_eq!(next(&adoption, &seen), Next::Done);
-    seen.workload["status"] = status("two", 1);
-    let refused = |seen: &Scene| match begin(seen, &containers(&[("app", "requests.cpu=40m")]), None) {
-        Begun::Refused(why) => why,
-        other @ (Begun::NotYet | Begun::Adoption(_)) => panic!("{other:?}"),
-    };
-    assert!(refused(&seen).contains("is in the middle of an update"));
-    seen.workload["spec"]["workloadRef"] = json!({"kind": "Deployment", "name": "base"});
-    assert!(refused(&seen).contains("takes its template from another workload"));
+#[rstest::rstest]
+#[case(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": NO_ORDINAL}}))]
+#[case(WorkloadKind::DaemonSet, json!({"type": "OnDelete"}))]
+fn a_terminating_pod_does_not_block_the_release(#[case] kind: WorkloadKind, #[case] held: Value) {
+    let mut seen = set(kind, json!({"type": "RollingUpdate"}));
+    let adoption = adoption(&seen);
+    seen.workload["spec"] = json!({"replicas": 1, "updateStrategy": held, "template": template(NEW, "web:1")});
+    (seen.newest, seen.pods[0].template_hash) = (Some("new".into()), Some("new".into()));
+    seen.workload["status"] = json!({"observedGeneration": 2, "replicas": 2, "currentNumberScheduled": 2, "currentRevision": "old", "updateRevision": "new"});
+    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller));
+    seen.workload["status"]["updatedReplicas"] = 1.into();
+    seen.workload["status"]["updatedNumberScheduled"] = 1.into();
+    assert_eq!(
+        written(next(&adoption, &seen)),
+        [("/spec/updateStrategy".to_owned(), json!({"type": "RollingUpdate"}))]
+    );
+}
+
+#[test]
+fn the_dry_run_detects_a_mutated_replica_set() {
+    let seen = deployment(OLD);
+    let adoption = adoption(&seen);
+    let writes = preview(&adoption, &seen);
+    let [Write::Workload(_), write @ Write::ReplicaSet { .. }] = &writes[..] else { panic!("{writes:?}") };
+    let mut answer = replica_set("web-1", NEW, 3).0;
+    assert!(!adoption.is_altered(&seen, write, &answer));
+    answer["spec"]["template"]["spec"]["enableServiceLinks"] = false.into();
+    assert!(adoption.is_altered(&seen, write, &answer));
 }

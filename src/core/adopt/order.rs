@@ -36,6 +36,8 @@ pub enum Answer {
     Done,
     /// Nobody holds the workload, and its controller replaces the pods as always. `has`: the template has the values.
     Rolls { why: String, has: bool },
+    /// An undo could not finish, so the workload was released as it is. `has`: the template has the old values.
+    Released { why: String, has: bool },
     /// It cannot begin, and nothing was changed.
     Refused(String),
     /// It cannot go on, and the workload may be held.

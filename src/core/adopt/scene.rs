@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use super::canonical::canonical;
 use super::{Adoption, argo};
 use crate::core::persist::{Block, Template};
 use crate::core::pod::PodView;
@@ -71,7 +72,18 @@ impl Scene {
             | WorkloadKind::Job
             | WorkloadKind::Rollout => ("updatedReplicas", "replicas"),
         };
-        self.is_observed() && number(updated) == number(all)
+        // A terminating pod counts in the total of a StatefulSet or DaemonSet, but never as updated.
+        let covers_live_pods = !self.kind.has_replica_sets()
+            && usize::try_from(number(updated)).is_ok_and(|count| count >= self.pods.len());
+        self.is_observed() && (number(updated) == number(all) || covers_live_pods)
+    }
+
+    /// Whether a StatefulSet has exactly its desired pods, all ready. Only then does its `currentRevision` advance.
+    pub(super) fn is_complete(&self) -> bool {
+        let desired = self.workload["spec"]["replicas"].as_u64().unwrap_or(1);
+        self.workload["status"]["replicas"].as_u64().unwrap_or(0) == desired
+            && self.pods.len() as u64 == desired
+            && self.pods.iter().all(PodView::is_ready)
     }
 
     pub(super) fn strategy(&self) -> &Value {
@@ -200,20 +212,40 @@ fn has(object: &Value, field: &str, prefix: &str) -> bool {
     found.is_some_and(|value| !value.is_null())
 }
 
-/// A digest of a template without the blocks of these containers, and without what only controllers write.
-pub(super) fn rest(template: &Value, touched: &BTreeMap<String, Block>) -> String {
+/// A template without the resources of these containers, and without the label that the Deployment controller adds.
+pub(super) fn without_blocks(template: &Value, touched: &BTreeMap<String, Block>) -> Value {
     let mut rest = template.clone();
-    if let Some(labels) = rest["metadata"]["labels"].as_object_mut() {
+    if let Some(labels) = rest.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(HASH);
     }
-    for list in ["containers", "initContainers"] {
-        for container in rest["spec"][list].as_array_mut().into_iter().flatten() {
+    for list in ["/spec/containers", "/spec/initContainers"] {
+        for container in rest.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
             if container["name"].as_str().is_some_and(|name| touched.contains_key(name)) {
                 container["resources"] = json!({});
             }
         }
     }
-    let digest = Sha256::digest(without_nothing(rest).to_string());
+    rest
+}
+
+/// A digest of [`without_blocks`] that ignores empty fields.
+pub(super) fn rest(template: &Value, touched: &BTreeMap<String, Block>) -> String {
+    digest(without_nothing(without_blocks(template, touched)))
+}
+
+/// A digest of [`without_blocks`] that changes whenever the workload's controller would see a change.
+pub(super) fn exact_rest(kind: WorkloadKind, template: &Value, touched: &BTreeMap<String, Block>) -> String {
+    let mut rest = without_blocks(template, touched);
+    // Some API server versions write `creationTimestamp: null`.
+    if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.remove("creationTimestamp");
+    }
+    digest(if kind == WorkloadKind::Rollout { canonical(rest) } else { rest })
+}
+
+fn digest(mut value: Value) -> String {
+    value.sort_all_objects();
+    let digest = Sha256::digest(value.to_string());
     digest.iter().take(16).fold(String::new(), |mut hex, byte| {
         let _ = write!(hex, "{byte:02x}");
         hex

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Key, Resources};
@@ -11,13 +11,19 @@ use crate::core::resources::{Key, Resources};
 /// A container's `resources`, including keys other than cpu and memory, in the server's canonical form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct Block {
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "quantities")]
     pub requests: BTreeMap<String, String>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "quantities")]
     pub limits: BTreeMap<String, String>,
     /// Dynamic resource allocation claims, which are preserved unchanged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<BTreeMap<String, String>>,
+}
+
+/// A custom resource keeps `cpu: 1` as a JSON number.
+fn quantities<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let text = |amount: serde_json::Value| amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
+    Ok(BTreeMap::deserialize(from)?.into_iter().map(|(name, amount)| (name, text(amount))).collect())
 }
 
 impl Block {
@@ -71,7 +77,9 @@ impl Block {
     pub fn is_same(&self, other: &Self) -> bool {
         let rest = |half: &BTreeMap<String, String>| {
             let others = half.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
-            others.map(|(name, amount)| (name.clone(), amount.clone())).collect::<BTreeMap<_, _>>()
+            others
+                .map(|(name, amount)| (name.clone(), Bytes::parse(amount).map_err(|_| amount.clone())))
+                .collect::<BTreeMap<_, _>>()
         };
         self.values() == other.values()
             && [&self.requests, &self.limits].map(rest) == [&other.requests, &other.limits].map(rest)

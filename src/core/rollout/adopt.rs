@@ -6,13 +6,15 @@ use super::event::{Event, Level, PodState};
 use super::observation::{Observation, WorkloadSighting};
 use super::outcome::{Ending, Stop};
 use super::pod::{Asks, Pod, Stand};
+use super::result::current_template;
 use super::step::{Out, Rollout, Work, warning};
-use crate::core::adopt::{Adoption, Answer, Order, Progress, Task};
+use crate::core::adopt::{Adoption, Answer, Order, Progress, Task, with_live_requests};
 use crate::core::journal::{Entry, Fate, Stage, TakenPod};
 use crate::core::persist::with_earlier;
-use crate::core::pod::PodView;
+use crate::core::pod::{PodUid, PodView};
 use crate::core::resources::{ContainerResources, Key, carries};
 use crate::core::time::Steady;
+use crate::core::workload::WorkloadRef;
 use crate::core::{health, resize};
 
 /// What this process knows of an adoption beyond the record.
@@ -24,6 +26,8 @@ pub(super) struct Adopting {
     pub stop: Option<Stop>,
     /// Since when the template has the values.
     since: Option<Steady>,
+    /// The pods that are resized before the workload is held, and since when.
+    resizing: Option<(Steady, Vec<PodUid>)>,
     /// Pods were born meanwhile, and do not have the values.
     pub lacks: bool,
     /// What the template should have again, and has not.
@@ -44,9 +48,15 @@ impl Rollout {
         if let Some(since) = self.adopting.since {
             return self.give_to_born(since, observation, out);
         }
+        if self.work == Work::On
+            && matches!(self.run.adoption, Some(Progress::Wanted { .. }))
+            && let Some(changed) = self.resize_new_pods(observation, out)
+        {
+            return changed;
+        }
         self.adopting.gives_up |= matches!(&self.run.adoption, Some(Progress::Begun(adoption)) if adoption.undoes);
         let backs = self.adopting.gives_up;
-        let Some(answer) = self.answer(backs, out) else { return false };
+        let Some(answer) = self.answer(backs, observation, out) else { return false };
         let ending = match answer {
             Answer::Begun(adoption) => {
                 self.record(out, Entry::Adopting(adoption), observation.now);
@@ -65,10 +75,15 @@ impl Rollout {
                 out.events.push(unkept(&message));
                 Ending::ValidatedWithoutPersistence
             }
+            Answer::Released { why, .. } => {
+                out.events.push(released(&self.workload, &why));
+                Ending::ValidatedWithoutPersistence
+            }
             Answer::Done | Answer::Nothing | Answer::Rolls { .. } if backs => Ending::ValidatedWithoutPersistence,
             Answer::Nothing => Ending::ValidatedWithoutPersistence,
             Answer::Done => {
                 self.note_written();
+                self.announce_consequences(out);
                 self.adopting.since = Some(observation.steady);
                 return true;
             }
@@ -81,31 +96,68 @@ impl Rollout {
         true
     }
 
+    /// Resizes the pods that were created since the run, before anything else changes. Returns whether the state changed, or `None`
+    /// once the adoption may begin.
+    fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut Out) -> Option<bool> {
+        let resizing = self.adopting.resizing.clone();
+        let (since, uids) =
+            resizing.unwrap_or_else(|| (observation.steady, self.select_outdated_pods(observation, out)));
+        if uids.is_empty() {
+            return None;
+        }
+        let mut pods = uids.iter().filter_map(|uid| Some((uid, self.pods.get(uid)?)));
+        if pods.clone().any(|(_, pod)| is_coming(pod))
+            && !out.limits.over(since, self.run.started.policy.resize_timeout)
+        {
+            self.adopting.resizing = Some((since, uids));
+            return Some(false);
+        }
+        if let Some((uid, _)) = pods.find(|(_, pod)| lacks(pod)) {
+            let name = &self.run.intents[uid].name;
+            out.events.push(unkept(&format!("pod {name} was created since the run and could not be resized")));
+            self.end(Ending::ValidatedWithoutPersistence, observation.now, out);
+        } else {
+            // Pods that are created from now on are resized after the adoption.
+            self.adopting.resizing = Some((since, Vec::new()));
+            self.restart_hold_timeout(observation, out);
+        }
+        Some(true)
+    }
+
+    /// Adds the eligible pods that lack the values to the last step, and returns them.
+    fn select_outdated_pods(&mut self, observation: &Observation<'_>, out: &mut Out) -> Vec<PodUid> {
+        let outdated = self.pods.iter().filter(|(_, pod)| pod.stand == Stand::Free && pod.seen.asks != Asks::Target);
+        let uids = outdated.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
+        if !uids.is_empty() {
+            let last = self.run.started.policy.steps.shares().len() - 1;
+            let (entry, _) = choose::taken(&self.run, last, uids.len(), &uids, observation.pods);
+            self.record(out, entry, observation.now);
+            self.look_at(uids.iter().cloned().collect(), observation, out);
+        }
+        uids
+    }
+
+    /// Reports how an adoption differs from a normal template change.
+    fn announce_consequences(&self, out: &mut Out) {
+        let Some(Progress::Begun(adoption)) = &self.run.adoption else { return };
+        let undo = self.workload.kind.has_replica_sets().then_some(
+            "no revision was created, so `rollout undo` would return to the previous release, not to the old values",
+        );
+        let conflict =
+            adoption.until.is_none().then_some("a server-side apply that changes these values needs --force-conflicts");
+        for message in undo.into_iter().chain(conflict).filter(|_| adoption.want != adoption.had) {
+            out.events.push(Event::Notice { level: Level::Info, message: message.to_owned() });
+        }
+    }
+
     /// Pods that were born while the workload was held came from its old template. They get the values, too; who does not have
     /// them in the end is named.
     fn give_to_born(&mut self, since: Steady, observation: &Observation<'_>, out: &mut Out) -> bool {
-        let is_free = |pod: &Pod| pod.stand == Stand::Free && pod.seen.asks != Asks::Target;
-        let born = self.pods.iter().filter(|(_, pod)| is_free(pod)).map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
-        if !born.is_empty() {
-            let last = self.run.started.policy.steps.shares().len() - 1;
-            let (entry, _) = choose::taken(&self.run, last, born.len(), &born, observation.pods);
-            self.record(out, entry, observation.now);
-            self.look_at(born.into_iter().collect(), observation, out);
-        }
-        let is_coming = |pod: &Pod| {
-            matches!(pod.stand, Stand::Due { .. } | Stand::Sent { .. } | Stand::Moving(_))
-                || pod.stand == Stand::Barred { soon: true } && pod.seen.asks != Asks::Target
-        };
+        self.select_outdated_pods(observation, out);
         let timeout = self.run.started.policy.resize_timeout;
         if self.pods.values().any(is_coming) && !out.limits.over(since, timeout) {
             return false;
         }
-        let lacks = |pod: &Pod| {
-            let is_known = matches!(pod.fate, Some(Fate::Foreign | Fate::Skipped)) || pod.is_gone();
-            // A pod that has restarted since the run still has the values.
-            let has_failed = matches!(pod.stand, Stand::Bad(state, _) if state != PodState::Unhealthy);
-            !is_known && (pod.seen.asks != Asks::Target || is_coming(pod) || has_failed)
-        };
         let name = |uid| observation.pods.get(uid).map(|view| view.name.clone());
         let lacking = self.pods.iter().filter(|(_, pod)| lacks(pod)).filter_map(|(uid, _)| name(uid));
         let told = lacking.map(|pod| warning(format!("pod {pod} was born meanwhile and does not have the values")));
@@ -129,7 +181,7 @@ impl Rollout {
             self.record(out, Entry::TemplateRestored, observation.now);
             return Some(true);
         };
-        let Some(answer) = self.answer(true, out) else { return Some(false) };
+        let Some(answer) = self.answer(true, observation, out) else { return Some(false) };
         match answer {
             Answer::Begun(adoption) => self.record(out, Entry::Adopting(adoption), observation.now),
             Answer::Stuck(message) => {
@@ -151,6 +203,16 @@ impl Rollout {
                 };
                 out.events.push(Event::Notice { level: Level::Info, message });
                 self.take_born(&adoption, observation, out);
+            }
+            Answer::Released { why, has } => {
+                out.events.push(released(&self.workload, &why));
+                if has {
+                    self.note_written();
+                } else if adoption.until.is_none() {
+                    let old = if adoption.undoes { &adoption.want } else { &adoption.had };
+                    self.adopting.stays = old.iter().map(|(name, old)| (name.clone(), old.values())).collect();
+                }
+                self.record(out, Entry::TemplateRestored, observation.now);
             }
             Answer::Nothing | Answer::NotDelivered => self.record(out, Entry::TemplateRestored, observation.now),
             Answer::Rolls { why, .. } => {
@@ -178,7 +240,7 @@ impl Rollout {
     }
 
     /// The answer to the task that is next. `None`: it was only asked for, or is being done.
-    fn answer(&mut self, backs: bool, out: &mut Out) -> Option<Answer> {
+    fn answer(&mut self, backs: bool, observation: &Observation<'_>, out: &mut Out) -> Option<Answer> {
         if let Some(answer) = out.adopted.take() {
             self.work = Work::On;
             return Some(answer);
@@ -195,18 +257,19 @@ impl Rollout {
                 }
                 Some(Progress::Begun(adoption)) => Task::Perform(adoption),
             };
-            out.template = Some(self.template_order(task));
+            out.template = Some(self.template_order(task, observation));
         }
         None
     }
 
-    fn template_order(&self, task: Task) -> Order {
+    fn template_order(&self, task: Task, observation: &Observation<'_>) -> Order {
         let started = &self.run.started;
+        let values = with_earlier(&started.target, &self.run.baseline_blocks(), &self.earlier);
         Order {
             workload: self.workload.clone(),
             uid: started.workload_uid.clone(),
             task,
-            values: with_earlier(&started.target, &self.run.baseline_blocks(), &self.earlier),
+            values: with_live_requests(values, &current_template(self, observation), observation.pods.values()),
         }
     }
 
@@ -246,6 +309,20 @@ impl Rollout {
     }
 }
 
+/// Whether the pod's resize is in flight, or can start as soon as the pod runs.
+fn is_coming(pod: &Pod) -> bool {
+    matches!(pod.stand, Stand::Due { .. } | Stand::Sent { .. } | Stand::Moving(_))
+        || pod.stand == Stand::Barred { soon: true } && pod.seen.asks != Asks::Target
+}
+
+/// Whether the pod lacks the values and the result does not report that already.
+fn lacks(pod: &Pod) -> bool {
+    let is_reported = matches!(pod.fate, Some(Fate::Foreign | Fate::Skipped)) || pod.is_gone();
+    // A pod that has restarted since the run still has the values.
+    let has_failed = matches!(pod.stand, Stand::Bad(state, _) if state != PodState::Unhealthy);
+    !is_reported && (pod.seen.asks != Asks::Target || is_coming(pod) || has_failed)
+}
+
 /// What the pod would have had without the adoption that `back` takes out.
 fn before(pod: &PodView, back: &Adoption) -> ContainerResources {
     let mut before = pod.desired_of(back.want.keys());
@@ -261,6 +338,10 @@ fn before(pod: &PodView, back: &Adoption) -> ContainerResources {
 
 fn rolls(why: &str) -> Event {
     warning(format!("{why}: this is an ordinary rollout, which replaces the pods"))
+}
+
+fn released(workload: &WorkloadRef, why: &str) -> Event {
+    warning(format!("{workload} was released before the undo finished, so its pods may be replaced: {why}"))
 }
 
 fn unkept(message: &str) -> Event {

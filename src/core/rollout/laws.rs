@@ -66,6 +66,7 @@ impl World {
             pod_labels: BTreeMap::new(),
             rivals: Vec::new(),
             relatives: Vec::new(),
+            stale_hash: None,
             is_paused: false,
             delivery: None,
         };

@@ -8,13 +8,14 @@ use super::process::{Cluster, Desk, Ended};
 
 const PATH: &str = "/apis/argoproj.io/v1alpha1/namespaces/shop/rollouts/web";
 
-async fn cluster(desk: &Desk) -> Cluster {
+fn as_rollout(manifest: &str) -> String {
     let kind = "apiVersion: argoproj.io/v1alpha1\nkind: Rollout";
     let steps = "spec:\n  strategy: {canary: {steps: [{setWeight: 34}, {pause: {}}]}}\n  replicas: 3";
-    let change = |manifest: &str| {
-        manifest.replace("apiVersion: apps/v1\nkind: Deployment", kind).replace("spec:\n  replicas: 3", steps)
-    };
-    Cluster::with(desk, change).await
+    manifest.replace("apiVersion: apps/v1\nkind: Deployment", kind).replace("spec:\n  replicas: 3", steps)
+}
+
+async fn cluster(desk: &Desk) -> Cluster {
+    Cluster::with(desk, as_rollout).await
 }
 
 fn text(value: &Value) -> String {
@@ -81,4 +82,81 @@ async fn what_is_not_for_it_says_what_is() {
     let patch = run(&desk, &["export", set, "--format=json6902"]);
     assert!(patch.stdout.contains("/spec/template/spec/containers/0/resources/requests/cpu"), "{}", patch.stdout);
     cluster.is_untouched();
+}
+
+async fn patch(cluster: &Cluster, path: &str, value: Value) {
+    let body = json!([{"op": "add", "path": path, "value": value}]).to_string();
+    cluster.sandbox.request("PATCH", PATH, "application/json-patch+json", body.into()).await.unwrap();
+}
+
+fn adopt(desk: &Desk) -> Ended {
+    run(desk, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt"]].concat())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_manifest_restores_the_old_values() {
+    let desk = Desk::new();
+    let cluster = cluster(&desk).await;
+    let old = cluster.sandbox.view().get("rollouts", "shop", "web").unwrap()["spec"]["template"].clone();
+    let adopted = adopt(&desk);
+    assert_eq!(adopted.code, Some(0), "{adopted:?}");
+    assert!(!run(&desk, &["status"]).stdout.contains("stale"));
+    patch(&cluster, "/spec/strategy", json!({"canary": {}})).await;
+    patch(&cluster, "/spec/template", old).await;
+    let is_restored = |view: &kapr::sandbox::View| {
+        let pods = view.list("pods", "shop");
+        pods.len() == 3 && pods.iter().all(|pod| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "100m")
+    };
+    assert!(cluster.sandbox.wait_until(std::time::Duration::from_secs(30), is_restored).await.is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_warns_about_a_stale_hash() {
+    let desk = Desk::new();
+    let cluster = cluster(&desk).await;
+    assert_eq!(adopt(&desk).code, Some(0));
+    let reset = json!({"status": {"collisionCount": null}}).to_string();
+    cluster
+        .sandbox
+        .request("PATCH", &format!("{PATH}/status"), "application/merge-patch+json", reset.into())
+        .await
+        .unwrap();
+    let status = run(&desk, &["status"]);
+    assert!(status.stdout.contains("stale pod template hash"), "{status:?}");
+    let status: Value = serde_json::from_str(&run(&desk, &["status", "-o=json"]).stdout).unwrap();
+    assert!(text(&status["staleHash"]["repair"]).ends_with(r#"'{"status":{"collisionCount":1}}'"#), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn numbers_and_empty_values_in_the_template_keep_the_pods() {
+    let desk = Desk::new();
+    let cluster = Cluster::with(&desk, |manifest| {
+        as_rollout(manifest).replace("limits: {memory: 128Mi}}", "limits: {cpu: '1'}}\n        env: [{name: PROXY}]")
+    })
+    .await;
+    patch(&cluster, "/spec/template/spec/containers/0/resources/limits/cpu", 1.into()).await;
+    patch(&cluster, "/spec/template/spec/containers/0/env/0/value", "".into()).await;
+    let before = pods(&cluster);
+    let adopted = adopt(&desk);
+    assert_eq!(adopted.code, Some(0), "{adopted:?}");
+    assert_eq!(pods(&cluster), before.into_keys().map(|uid| (uid, "150m".to_owned())).collect());
+    assert_eq!(cluster.sandbox.view().list("replicasets", "shop").len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blue_green_is_refused_before_any_write() {
+    let desk = Desk::new();
+    let cluster = cluster(&desk).await;
+    patch(&cluster, "/spec/strategy", json!({"blueGreen": {"activeService": "web"}})).await;
+    adopt(&desk).refused(7, &["is not a canary Rollout"]);
+    cluster.is_untouched();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holding_warns_that_scaling_stops() {
+    let desk = Desk::new();
+    let _cluster = cluster(&desk).await;
+    assert_eq!(run(&desk, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat()).code, Some(0));
+    let asked = run(&desk, &["adopt", "--hold"]);
+    assert!(asked.stderr.contains("does not scale a paused"), "{asked:?}");
 }

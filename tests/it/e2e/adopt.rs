@@ -95,6 +95,25 @@ fn a_template_is_adopted_and_taken_back(
     place.assert_all_at("web", "requests.cpu", "25m");
 }
 
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn a_later_apply_may_change_the_strategy(
+    #[values("StatefulSet", "DaemonSet")] kind: &str,
+    #[values(V1_37)] version: Version,
+) {
+    let place = Place::open(version, "owner");
+    let manifest = workload(kind, "web", 1, vec![container("app")]);
+    place.start(&manifest, 1);
+    place
+        .rollout(&format!("{}/web", kind.to_lowercase()), SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat())
+        .expect(0);
+    let mut manifest = changed(&manifest, "25m", "kapr.test/busybox:1");
+    let rolling = if kind == "DaemonSet" { json!({"maxUnavailable": 2}) } else { json!({"partition": 1}) };
+    manifest["spec"]["updateStrategy"] = json!({"rollingUpdate": rolling});
+    // Fails on a conflict.
+    place.send(&["apply", "--server-side"], &manifest);
+}
+
 /// The Deployment's controller prefers the oldest `ReplicaSet` whose template fits.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]

@@ -10,12 +10,12 @@ use kapr::core::persist::Persist;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::observation::Command;
 use kapr::core::rollout::outcome::{Conclusion, Ending, RunResult};
-use kapr::sandbox::{Fault, Phase, Seen};
+use kapr::sandbox::{Fault, Phase, SandboxConfig, Seen};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use super::crashes::{End, every_point};
-use super::stage::{NAMESPACE, Stage, Wish, policy, recommendation, web};
+use super::stage::{NAMESPACE, Stage, WEB, Wish, policy, recommendation, web};
 
 const PERSISTED: Conclusion = Conclusion::Ended(Ending::Persisted);
 const MERGE: &str = "application/merge-patch+json";
@@ -177,4 +177,61 @@ async fn a_rollback_says_what_the_template_keeps() {
     assert_eq!(deployment(&stage)["spec"]["paused"], true, "that was the user's own");
     let next = "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi --persist=adopt";
     assert!(result.next.iter().any(|line| line == next), "{:?}", result.next);
+}
+
+#[tokio::test(start_paused = true)]
+async fn differences_from_a_normal_rollout_are_announced() {
+    let stage = Stage::eleven().await;
+    let ann = stage.actor("ann");
+    ann.act(rollout()).await.unwrap();
+    let told = Value::from(ann.told()).to_string();
+    assert!(told.contains("`rollout undo`") && told.contains("--force-conflicts"), "{told}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_pod_keeps_a_request_that_was_defaulted() {
+    let manifest =
+        WEB.replace("requests: {cpu: 100m, memory: 64Mi}, limits: {", "requests: {memory: 64Mi}, limits: {cpu: 100m, ");
+    let stage = Stage::with(SandboxConfig::default(), &manifest, 11).await;
+    let result = stage.actor("ann").act(Wish::Rollout("app=limits.cpu=200m", adopts())).await.unwrap();
+    assert_eq!(result.conclusion, PERSISTED);
+    patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
+    stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
+    assert!(stage.all_have("100m"), "{:?}", stage.cpus());
+}
+
+/// Another controller keeps reverting the `ReplicaSet`, so that neither the adoption nor its undo can finish.
+#[tokio::test(start_paused = true)]
+async fn reverted_writes_end_with_the_workload_released() {
+    let stage = Stage::eleven().await;
+    let written = Arc::new(Notify::new());
+    let notify = Arc::clone(&written);
+    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+        let is_ours = seen.is_write() && seen.path.contains("/replicasets/") && seen.query.contains("fieldManager");
+        if !is_ours || !matches!(phase, Phase::After(_)) {
+            return Fault::None;
+        }
+        notify.notify_one();
+        Fault::Delay(Duration::from_millis(100))
+    })));
+    let revert = async {
+        loop {
+            written.notified().await;
+            let name = stage.sandbox.view().list("replicasets", NAMESPACE)[0]["metadata"]["name"].clone();
+            let path = format!("/apis/apps/v1/namespaces/shop/replicasets/{}", name.as_str().unwrap());
+            let body = json!([{"op": "add", "path": "/spec/template/spec/containers/0/resources/requests/cpu", "value": "90m"}]);
+            stage
+                .sandbox
+                .request("PATCH", &path, "application/json-patch+json", body.to_string().into())
+                .await
+                .unwrap();
+        }
+    };
+    let result = tokio::select! {
+        result = tokio::time::timeout(Duration::from_mins(5), adopted(&stage)) => result.expect("the adoption ends"),
+        () = revert => unreachable!("it reverts forever"),
+    };
+    assert_eq!((result.conclusion, result.exit_code), (Conclusion::Ended(Ending::ValidatedWithoutPersistence), 8));
+    let web = deployment(&stage);
+    assert_eq!((&web["spec"]["paused"], cpu_of(&web["spec"]["template"])), (&Value::Null, "100m"));
 }

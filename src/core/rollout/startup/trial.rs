@@ -161,7 +161,7 @@ impl Rollout {
     }
 
     /// The time of the check does not count against `adopt --hold-timeout`.
-    fn restart_hold_timeout(&mut self, observation: &Observation<'_>, out: &mut Out) {
+    pub(in crate::core::rollout) fn restart_hold_timeout(&mut self, observation: &Observation<'_>, out: &mut Out) {
         if let (Stage::Persisting { since }, Some(Progress::Wanted { until: Some(until) })) =
             (&self.run.stage, &self.run.adoption)
         {

@@ -1,0 +1,45 @@
+//! Requests that a template has to set explicitly.
+//!
+//! The API server defaults a missing request to the limit, before any `LimitRange` applies. A resize leaves a pod's request as it
+//! was, so a template that gets only the new limit would give new pods a request that no run has validated.
+
+use crate::core::pod::PodView;
+use crate::core::resources::{ContainerResources, Key};
+
+/// `values`, plus the running pods' requests where `template` with `values` would default to others. If the pods differ, the highest
+/// request is used.
+pub fn with_live_requests<'a>(
+    mut values: ContainerResources,
+    template: &ContainerResources,
+    pods: impl Iterator<Item = &'a PodView>,
+) -> ContainerResources {
+    let pods = pods.filter(|pod| !pod.terminating).collect::<Vec<_>>();
+    for (name, block) in &mut values {
+        let merged = template.get(name).copied().unwrap_or_default().overlaid(block);
+        for (request, limit) in Key::PAIRS {
+            let (None, Some(limit)) = (merged.get(request), merged.get(limit)) else { continue };
+            let live = pods.iter().filter_map(|pod| pod.containers.get(name.as_str())?.desired.get(request)).max();
+            block.set(request, live.filter(|live| *live < limit));
+        }
+    }
+    values
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::{containers, pod};
+
+    #[rstest]
+    #[case::limit_range("", "requests.cpu=100m,limits.cpu=2", "requests.cpu=100m,limits.cpu=2")]
+    #[case::defaulted_from_the_old_limit("limits.cpu=1", "requests.cpu=1,limits.cpu=2", "requests.cpu=1,limits.cpu=2")]
+    #[case::default_is_right("", "requests.cpu=2,limits.cpu=2", "limits.cpu=2")]
+    #[case::already_explicit("requests.cpu=100m", "requests.cpu=100m,limits.cpu=2", "limits.cpu=2")]
+    fn a_lone_limit_does_not_raise_the_request(#[case] template: &str, #[case] live: &str, #[case] want: &str) {
+        let app = |values| containers(&[("app", values)]);
+        let pods = [pod(&[("app", live)])];
+        assert_eq!(with_live_requests(app("limits.cpu=2"), &app(template), pods.iter()), app(want));
+    }
+}

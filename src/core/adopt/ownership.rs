@@ -1,0 +1,55 @@
+//! Field ownership after an adoption.
+//!
+//! Restoring `spec.updateStrategy` makes kapr's field manager its owner, and a later server-side apply that changes the strategy
+//! would conflict. The API has no call to give up a field, so it is removed from `managedFields` directly.
+
+use serde_json::{Map, json};
+
+use super::next::{Write, guarded};
+use super::scene::Scene;
+
+/// The patch that ends `manager`'s ownership of the update strategy, if it has any.
+pub fn disown_strategy(seen: &Scene, manager: &str) -> Option<Write> {
+    let entries = seen.workload["metadata"]["managedFields"].as_array()?;
+    let index = entries.iter().position(|entry| {
+        entry["manager"] == manager
+            && entry["operation"] == "Update"
+            && entry["fieldsV1"]["f:spec"].get("f:updateStrategy").is_some()
+    })?;
+    let mut fields = entries[index]["fieldsV1"].as_object()?.clone();
+    fields.get_mut("f:spec")?.as_object_mut()?.remove("f:updateStrategy");
+    // An empty set would claim `spec` itself.
+    fields.retain(|_, owned| !owned.as_object().is_some_and(Map::is_empty));
+    let path = format!("/metadata/managedFields/{index}");
+    let operation = if fields.is_empty() {
+        json!({"op": "remove", "path": path})
+    } else {
+        json!({"op": "replace", "path": format!("{path}/fieldsV1"), "value": fields})
+    };
+    Some(Write::Workload(guarded(seen.version(), vec![operation])))
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::Value;
+
+    use super::*;
+    use crate::core::workload::WorkloadKind;
+
+    #[rstest]
+    #[case::values_stay_owned(
+        json!({"f:template": {"f:spec": {}}, "f:updateStrategy": {"f:type": {}}}),
+        Some(json!({"op": "replace", "path": "/metadata/managedFields/1/fieldsV1", "value": {"f:spec": {"f:template": {"f:spec": {}}}}}))
+    )]
+    #[case::only_held(json!({"f:updateStrategy": {"f:type": {}}}), Some(json!({"op": "remove", "path": "/metadata/managedFields/1"})))]
+    #[case::not_owned(json!({"f:template": {"f:spec": {}}}), None)]
+    fn only_the_strategy_is_given_up(#[case] owned: Value, #[case] want: Option<Value>) {
+        let entry = |manager, spec| json!({"manager": manager, "operation": "Update", "fieldsV1": {"f:spec": spec}});
+        let entries = [entry("helm", json!({"f:updateStrategy": {}})), entry("kapr", owned)];
+        let workload = json!({"metadata": {"resourceVersion": "7", "managedFields": entries}});
+        let seen = Scene { kind: WorkloadKind::DaemonSet, workload, sets: Vec::new(), newest: None, pods: Vec::new() };
+        let want = want.map(|operation| Write::Workload(guarded(&json!("7"), vec![operation])));
+        assert_eq!(disown_strategy(&seen, "kapr"), want);
+    }
+}
