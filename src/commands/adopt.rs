@@ -1,35 +1,43 @@
 //! `kubectl kapr adopt`: the template of a workload gets the values that its pods have proven, and no pod is replaced.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueHint};
 use futures::future::join_all;
+use futures::stream::{StreamExt as _, iter};
 use jiff::{SignedDuration, Timestamp};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
-use super::bring::Bringer;
+use super::bring::{Bringer, Unchanged};
 use super::conduct::{Stage, Task, conduct_on, exit_of};
 use super::confirm::confirm;
+use super::flags::{KubeFlags, OutputFlags};
+use super::fleet::ContextsArg;
 use super::formats;
+use super::pipeline::Clusters;
 use super::policy_flags::startup_mode;
 use super::screen::Screen;
 use super::session::{Session, print, warn};
+use super::wanted_args::SourceArgs;
 use super::workload_arg::{full_name, parse_all};
 use crate::clock::Clock as _;
-use crate::core::adopt::fit::{self, Proven};
+use crate::core::adopt::fit;
 use crate::core::adopt::request::AdoptRequest;
 use crate::core::consent::Agreed;
 use crate::core::exit::Exit;
+use crate::core::fleet::Parallel;
 use crate::core::journal::{Record, Run};
 use crate::core::lock::readable;
 use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
 use crate::core::status::{Operator, command};
-use crate::core::workload::{WorkloadRef, WorkloadView};
-use crate::engine::{Door, at_work};
+use crate::core::workload::WorkloadRef;
+use crate::engine::{Adoptable, Door, at_work};
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::Adopted;
 use crate::render::mode::OutputFlag;
+use crate::render::text::plural;
 use crate::render::wording::changes;
 use crate::store::{Store as _, Subject};
 
@@ -39,6 +47,7 @@ use crate::store::{Store as _, Subject};
 /// owns the manifest, the values have to come from there: the command after `--` brings them, while the workloads are held.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = super::examples::ADOPT)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct AdoptArgs {
     /// The workloads, as TYPE/NAME or TYPE NAME
     #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
@@ -46,6 +55,21 @@ pub struct AdoptArgs {
     /// Those of the namespace that have a validated run and these labels
     #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload")]
     pub selector: Option<String>,
+    /// The workloads of these recommendations: a file, directory, URL or -
+    ///
+    /// May be repeated. Workloads without a run are skipped.
+    #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath, conflicts_with = "selector")]
+    pub filename: Vec<String>,
+    /// Process the directory given with -f recursively
+    #[arg(short = 'R', long, requires = "filename")]
+    pub recursive: bool,
+    #[command(flatten)]
+    pub clusters: ContextsArg,
+    /// Change this many workloads at a time
+    ///
+    /// With --hold or COMMAND, a workload no longer counts once it is held.
+    #[arg(long, value_name = "N|auto", default_value = "16")]
+    pub parallel: Parallel,
     /// Hold the workloads until somebody else has delivered their manifests
     #[arg(long, conflicts_with = "command")]
     pub hold: bool,
@@ -69,63 +93,123 @@ pub struct AdoptArgs {
     pub command: Vec<String>,
 }
 
+/// Preflight checks that run concurrently.
+const PREFLIGHTS: usize = 16;
+
 /// A workload that is to be adopted.
-struct Ready {
-    workload: WorkloadView,
-    proven: Proven,
+struct Ready<'a> {
+    session: &'a Session,
+    /// The workload's name in the output.
+    label: String,
+    checked: Adoptable,
 }
 
-pub async fn run(args: &AdoptArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "adopt")?;
+impl AdoptArgs {
+    const fn waits_for_manifest(&self) -> bool {
+        self.hold || !self.command.is_empty()
+    }
+
+    fn request(&self, now: Timestamp) -> AdoptRequest {
+        let until = now.checked_add(SignedDuration::try_from(self.hold_timeout).unwrap_or(SignedDuration::MAX));
+        AdoptRequest {
+            until: self.waits_for_manifest().then(|| until.unwrap_or(Timestamp::MAX)),
+            verify_startup: self.verify_startup,
+            allow_unhealthy: self.allow_unhealthy,
+        }
+    }
+}
+
+pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    formats::expect(&output.output, "adopt")?;
     if args.command.is_empty() && std::env::args_os().next_back().is_some_and(|last| last == "--") {
         return Err(CommandError::usage("nothing follows --: write the command that brings the manifests there"));
     }
-    let is_brought = args.hold || !args.command.is_empty();
-    let timeout = args.hold_timeout;
-    let request = |now: Timestamp| {
-        let until = now.checked_add(SignedDuration::try_from(timeout).unwrap_or(SignedDuration::MAX));
-        AdoptRequest {
-            until: is_brought.then(|| until.unwrap_or(Timestamp::MAX)),
-            verify_startup: args.verify_startup,
-            allow_unhealthy: args.allow_unhealthy,
-        }
-    };
-    let (mut ready, mut settled) = (Vec::new(), Vec::new());
-    for reference in named(args, session).await? {
-        let asked = session.before().ask_to_adopt(&reference, request(session.clock.now())).await;
-        if asked.is_err() {
-            expect_nobody(session, &reference).await?;
-        }
-        let (workload, proven, warnings) = asked?;
-        warn(&warnings.iter().map(|warning| format!("{reference}: {warning}")).collect::<Vec<_>>());
-        warn(&fit::doubts(&workload, &session.cluster.workload_manager));
-        let is_adopted = workload.new_pods_have(&proven.target) && (proven.is_persisted || proven.start.is_some());
-        if is_adopted && args.verify_startup.is_none() {
-            let free = if is_brought { ", and nobody holds it" } else { "" };
-            print(&format!("{} unchanged: the template has the values of its pods{free}\n", full_name(&reference)))?;
-            settled.push((reference, proven.target));
-        } else {
-            ready.push(Ready { workload, proven });
-        }
-    }
-    // Whoever gave a command wants it run, also when there is nobody to hold.
-    let goes_on = if ready.is_empty() {
-        !args.command.is_empty()
+    let Clusters { sessions, is_partial } = if args.clusters.is_asked() {
+        Clusters::open(&args.clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, "adopt")
+            .await?
     } else {
-        confirm(&question(args, session, &ready, timeout), args.yes)?
+        Clusters::single(Session::open(kube, output, "adopt").await?)
     };
-    if !goes_on {
-        return Ok(Exit::Done);
+    if is_partial && args.waits_for_manifest() {
+        return Err(CommandError::refused("a context is unreachable, so the manifests would replace its pods")
+            .hint("retry, or remove it from --contexts"));
     }
-    let request = request(session.clock.now());
+    let (ready, unchanged) = preflight(args, &sessions).await?;
+    // The command runs even if no workload has to be held.
+    let proceeds =
+        if ready.is_empty() { !args.command.is_empty() } else { confirm(&question(args, &ready), args.yes)? };
+    let floor = if is_partial { Exit::DoneExcept } else { Exit::Done };
+    if !proceeds {
+        return Ok(floor);
+    }
     let doors = ready.iter().map(|_| Door::default()).collect::<Vec<_>>();
-    let bringer = Bringer::new(&args.command);
-    let work = ready.into_iter().zip(&doors).map(|(one, door)| adopt(session, one, door, request, bringer.stopped()));
+    let (bringer, slots) =
+        (Bringer::new(&args.command), Semaphore::new(args.parallel.of(ready.len()).min(ready.len())));
+    let work = ready.into_iter().zip(&doors).map(|(one, door)| {
+        let (slots, stop) = (&slots, bringer.stopped());
+        async move {
+            let slot = slots.acquire().await;
+            // A held workload frees its slot, because the command runs only when all are held.
+            let free_slot = async {
+                door.is_shut().await;
+                drop(slot);
+            };
+            tokio::join!(Box::pin(adopt(args, one, door, stop)), free_slot).0
+        }
+    });
     let (ends, brought) = bringer.beside(join_all(work), &doors).await;
     // Said first: whoever reads of a workload that failed has to know whether the command was run.
-    let brought = bringer.result(brought, session, &settled).await;
+    let brought = bringer.result(brought, &unchanged).await;
     let worst = ends.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
-    Ok(worst.max(brought?))
+    Ok(worst.max(brought?).max(floor))
+}
+
+/// Checks every selected workload before any is changed. Returns those to adopt, and those whose template has the values already.
+async fn preflight<'a>(
+    args: &AdoptArgs,
+    sessions: &'a [Session],
+) -> CommandResult<(Vec<Ready<'a>>, Vec<Unchanged<'a>>)> {
+    let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
+        let checked = session.before().ask_to_adopt(&reference, args.request(session.clock.now())).await;
+        if checked.is_err() {
+            expect_nobody(session, &reference).await?;
+        }
+        let label = label(args, session, &reference);
+        let checked = checked.map_err(|error| match CommandError::from(error) {
+            error if args.clusters.is_asked() => error.hint(format!("this is about {label}")),
+            error => error,
+        })?;
+        Ok::<_, CommandError>(Ready { session, label, checked })
+    };
+    let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHTS);
+    let (mut ready, mut unchanged) = (Vec::new(), Vec::new());
+    while let Some(one) = checks.next().await.transpose()? {
+        let Adoptable { workload, proven, new_pods, warnings } = &one.checked;
+        warn(&warnings.iter().map(|warning| format!("{}: {warning}", workload.reference)).collect::<Vec<_>>());
+        warn(&fit::doubts(workload, &one.session.cluster.workload_manager));
+        let is_adopted = workload.new_pods_have(&proven.target) && (proven.is_persisted || proven.start.is_some());
+        if is_adopted && *new_pods == 0 && args.verify_startup.is_none() {
+            let free = if args.waits_for_manifest() { ", and nobody holds it" } else { "" };
+            print(&format!("{} unchanged: the template has the values of its pods{free}\n", one.label))?;
+            unchanged.push((one.session, workload.reference.clone(), proven.target.clone()));
+        } else {
+            ready.push(one);
+        }
+    }
+    Ok((ready, unchanged))
+}
+
+fn context(session: &Session) -> &str {
+    session.connection.context.as_deref().unwrap_or("none")
+}
+
+/// Adds the context and the namespace where the selection may span several.
+fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String {
+    let context = args.clusters.is_asked().then(|| format!("context {}", context(session)));
+    let namespace =
+        (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
+    let place = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
+    if place.is_empty() { full_name(workload) } else { format!("{} ({place})", full_name(workload)) }
 }
 
 /// Whoever is working on the workload is the reason why it cannot be adopted now.
@@ -138,34 +222,79 @@ async fn expect_nobody(session: &Session, reference: &WorkloadRef) -> CommandRes
         .hint(format!("if that process is no more, this goes on within a minute: {}", command("resume", reference))))
 }
 
-async fn named(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
-    let namespace = &session.connection.namespace;
-    let Some(selector) = &args.selector else {
-        if args.workload.is_empty() {
-            return Err(CommandError::usage("name a workload, or several with -l SELECTOR"));
+async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
+    let mut selected = Vec::new();
+    for session in sessions {
+        let workloads = match &args.selector {
+            Some(selector) => by_selector(session, selector).await?,
+            None if args.workload.is_empty() && args.filename.is_empty() => {
+                return Err(CommandError::usage("name a workload, or several with -l SELECTOR or -f FILE"));
+            }
+            None if args.filename.is_empty() && sessions.len() == 1 => {
+                parse_all(&args.workload, &session.connection.namespace)?
+            }
+            None => with_a_run(args, session).await?,
+        };
+        selected.extend(workloads.into_iter().map(|workload| (session, workload)));
+    }
+    match (&args.selector, sessions.first().filter(|_| selected.is_empty())) {
+        (_, None) => Ok(selected),
+        (Some(selector), Some(session)) => {
+            let namespace = &session.connection.namespace;
+            let sentence =
+                format!("no workload in namespace {namespace:?} has the labels {selector} and a validated run");
+            Err(CommandError::refused(sentence).hint(format!("kubectl kapr status -n {namespace}")))
         }
-        return parse_all(&args.workload, namespace);
-    };
-    let labelled = session.cluster.labelled(namespace, selector).await?;
+        (None, Some(_)) => {
+            Err(CommandError::refused("none of these workloads has a run").hint("kubectl kapr status -A"))
+        }
+    }
+}
+
+async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<WorkloadRef>> {
+    let labelled = session.cluster.labelled(&session.connection.namespace, selector).await?;
     let records = super::status::listed(session, false).await?;
     let is_proven = |record: &Record| record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some();
     let found = records.into_iter().filter(|one| one.record.as_ref().is_ok_and(is_proven));
-    let found = found.map(|one| one.workload).filter(|workload| labelled.contains(workload)).collect::<Vec<_>>();
-    if found.is_empty() {
-        let sentence = format!("no workload in namespace {namespace:?} has the labels {selector} and a validated run");
-        return Err(CommandError::refused(sentence).hint(format!("kubectl kapr status -n {namespace}")));
+    Ok(found.map(|one| one.workload).filter(|workload| labelled.contains(workload)).collect())
+}
+
+/// The named workloads that have a run in this cluster. A fleet rollout may have skipped some, and not every cluster has them all.
+async fn with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
+    let named = if args.filename.is_empty() {
+        parse_all(&args.workload, &session.connection.namespace)?
+    } else {
+        let (workload, filename) = (args.workload.clone(), args.filename.clone());
+        let source =
+            SourceArgs { workload, filename, recursive: args.recursive, checked: true, ..SourceArgs::default() };
+        source.read(&session.here(), None).await?.into_iter().map(|one| one.recommendation.workload).collect()
+    };
+    let has_run = |reference: WorkloadRef| async move {
+        let Some(workload) = session.find(&reference).await? else { return Ok((reference, false)) };
+        Ok::<_, CommandError>((reference, session.store.read(&Subject::of(&workload)).await?.record.run.is_some()))
+    };
+    let (mut checks, mut found) = (iter(named).map(has_run).buffered(PREFLIGHTS), Vec::new());
+    while let Some((reference, has_run)) = checks.next().await.transpose()? {
+        if has_run {
+            found.push(reference);
+        } else {
+            warn(&[format!("{} has no run and is skipped", label(args, session, &reference))]);
+        }
     }
     Ok(found)
 }
 
-fn question(args: &AdoptArgs, session: &Session, ready: &[Ready], timeout: Duration) -> String {
-    let one = |Ready { workload, proven }: &Ready| {
-        let template = [workload.template.clone()];
-        format!("{}: {}", workload.reference, changes(&proven.target, &template, "→").join("; "))
+fn question(args: &AdoptArgs, ready: &[Ready<'_>]) -> String {
+    let one = |Ready { label, checked: Adoptable { workload, proven, new_pods, .. }, .. }: &Ready<'_>| {
+        let changes = changes(&proven.target, std::slice::from_ref(&workload.template), "→").join("; ");
+        let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
+        format!("{label}: {changes}{}", if *new_pods == 0 { "" } else { &resizes })
     };
     let all = ready.iter().map(one).collect::<Vec<_>>().join(". ");
-    let (namespace, context) = (&session.connection.namespace, session.connection.context.as_deref().unwrap_or("none"));
-    let held = humantime::format_duration(timeout);
+    let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
+    let namespace = distinct(ready.iter().map(|one| one.checked.workload.reference.namespace.as_str()).collect());
+    let context = distinct(ready.iter().map(|one| context(one.session)).collect());
+    let held = humantime::format_duration(args.hold_timeout);
     let how = if args.hold {
         format!(" They are held for at most {held} until somebody has delivered their manifests.")
     } else if let Some(program) = args.command.first() {
@@ -179,21 +308,20 @@ fn question(args: &AdoptArgs, session: &Session, ready: &[Ready], timeout: Durat
     )
 }
 
-async fn adopt(
-    session: &Session,
-    one: Ready,
-    door: &Door,
-    request: AdoptRequest,
-    stop: watch::Receiver<Option<i32>>,
-) -> CommandResult {
+async fn adopt(args: &AdoptArgs, one: Ready<'_>, door: &Door, stop: watch::Receiver<Option<i32>>) -> CommandResult {
+    let Ready { session, label, checked: one } = one;
+    // Interrupted while it waited for a slot. The exit code comes from the signal.
+    if stop.borrow().is_some() {
+        door.answer(false);
+        return Ok(Exit::Done);
+    }
     let (reference, number) = (one.workload.reference.clone(), one.proven.run);
+    let request = args.request(session.clock.now());
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
-        OutputFlag::Text => {
-            Screen::new(Box::new(Adopted::new(full_name(&reference), session.streams())), session.clock)
-        }
+        OutputFlag::Text => Screen::new(Box::new(Adopted::new(label, session.streams())), session.clock),
     };
-    let is_in_template = one.workload.new_pods_have(&one.proven.target);
+    let is_in_template = one.workload.new_pods_have(&one.proven.target) && one.new_pods == 0;
     let decide = move |record: &Record| {
         let proven = fit::proven(record, &reference)?;
         if proven.run != number {

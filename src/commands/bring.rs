@@ -18,6 +18,9 @@ use crate::render::wording::changes;
 /// A manifest that a command has brought is seen within this time.
 const SOON: Duration = Duration::from_secs(10);
 
+/// A workload that did not have to be held, with the values of its pods.
+pub type Unchanged<'a> = (&'a Session, WorkloadRef, ContainerResources);
+
 pub struct Bringer<'a> {
     /// Empty where somebody else brings them, or nobody.
     command: &'a [String],
@@ -103,12 +106,7 @@ impl<'a> Bringer<'a> {
     }
 
     /// What the command adds to the end of the workloads. `settled`: those that nobody had to hold, with what their pods have.
-    pub async fn result(
-        &self,
-        brought: CommandResult<bool>,
-        session: &Session,
-        settled: &[(WorkloadRef, ContainerResources)],
-    ) -> CommandResult {
+    pub async fn result(&self, brought: CommandResult<bool>, settled: &[Unchanged<'_>]) -> CommandResult {
         // A command that was interrupted with us has not failed.
         if let Some(signal) = *self.stop.borrow() {
             return Ok(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
@@ -121,7 +119,7 @@ impl<'a> Bringer<'a> {
             return Ok(Exit::Done);
         }
         let mut exit = Exit::Done;
-        for (reference, had) in settled.iter().filter(|_| !self.command.is_empty()) {
+        for (session, reference, had) in settled.iter().filter(|_| !self.command.is_empty()) {
             let workload = session.find(reference).await?.filter(|now| !now.new_pods_have(had));
             let Some(workload) = workload else { continue };
             let now = common(&workload.template, had);

@@ -60,6 +60,9 @@ pub(super) const ADOPT: &str = "Examples:
   kubectl kapr adopt deployment/web deployment/api -n shop \\
       -- argocd app sync shop
 
+  # The same workloads and clusters as the rollout before it
+  kubectl kapr adopt -f recommendations/ --contexts eu,us
+
   # Pause pod replacement until another tool applies the manifest
   kubectl kapr adopt deployment/web -n shop --hold --hold-timeout 5m";
 

@@ -201,7 +201,7 @@ pub async fn run(cli: Cli) -> CommandResult {
             ControlRequest { allow_preemption, ..request }.run(&kube, &output).await
         }
         Command::Abort(args) => ControlRequest::new(ControlAction::Abort, &args.common).run(&kube, &output).await,
-        Command::Adopt(args) => Box::pin(adopt::run(&args, &open("adopt").await?)).await,
+        Command::Adopt(args) => Box::pin(adopt::run(&args, &kube, &output)).await,
         Command::Evict(args) => Box::pin(evict::run(&args, &open("evict").await?)).await,
         Command::Respond(args) => Box::pin(respond::run(&args, &open("respond").await?)).await,
         Command::Persist(args) => persist::run(&args, &open("persist").await?).await,

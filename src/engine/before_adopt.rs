@@ -1,5 +1,7 @@
 //! What is asked before the template of a workload gets the values of a run.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 
 use super::before::{Before, NoFacts};
@@ -13,18 +15,24 @@ use crate::core::evidence::preflight::has_passed_startup;
 use crate::core::evidence::recheck;
 use crate::core::objection::Objection;
 use crate::core::plan::plan;
+use crate::core::pod::PodView;
 use crate::core::policy::Policy;
 use crate::core::resources::ContainerResources;
 use crate::core::startup::preflight;
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
+/// A workload that has passed the preflight checks.
+pub struct Adoptable {
+    pub workload: WorkloadView,
+    pub proven: Proven,
+    /// Pods that were created since the run, and are resized first.
+    pub new_pods: usize,
+    pub warnings: Vec<String>,
+}
+
 impl Before<'_> {
-    /// The workload, the values that its template may get, and warnings for the prompt.
-    pub async fn ask_to_adopt(
-        &self,
-        reference: &WorkloadRef,
-        request: AdoptRequest,
-    ) -> Result<(WorkloadView, Proven, Vec<String>), NoFacts> {
+    /// Runs the preflight checks of the `adopt` command.
+    pub async fn ask_to_adopt(&self, reference: &WorkloadRef, request: AdoptRequest) -> Result<Adoptable, NoFacts> {
         self.expect_to_adopt(reference).await?;
         self.expect_startup_permissions(&reference.namespace, request.verify_startup).await?;
         let workload = self.workload(reference).await?;
@@ -40,18 +48,26 @@ impl Before<'_> {
         }
         // Unhealthy pods have the values, but would be reported as ineligible.
         let owned = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
-        let plan = plan(&workload, owned, target, &Policy::default(), self.version.minor);
-        if let Some(objection) = fit::of_pods(&plan, reference, target) {
-            return Err(NoFacts::Refused(objection));
-        }
+        let plan = plan(&workload, owned.clone(), target, &Policy::default(), self.version.minor);
+        let is_new = |pod: &&PodView| {
+            record.run.as_ref().is_some_and(|run| {
+                !run.intents.contains_key(&pod.uid)
+                    && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second())
+            })
+        };
+        let new = owned.filter(is_new).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+        let new_pods = fit::of_pods(&plan, reference, &proven, |uid| new.contains(uid)).map_err(NoFacts::Refused)?;
         let warning = preflight::warning(request.verify_startup, &workload, target, &pods);
         let warning =
             warning.filter(|_| request.verify_startup.is_some() || !has_passed_startup(&record, &proven.revision));
-        let warnings = warning.into_iter().chain(recheck::describe(&unhealthy)).collect();
+        let mut warnings = warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
+        if request.until.is_some() {
+            warnings.extend(fit::hold_warnings(&workload, &proven.values, &pods));
+        }
         let refusal = self.unfit(reference, target, request.until).await?;
         match refusal.or(self.startup_refusal(&workload, target, request.verify_startup).await?) {
             Some(objection) => Err(NoFacts::Refused(objection)),
-            None => Ok((workload, proven, warnings)),
+            None => Ok(Adoptable { workload, proven, new_pods, warnings }),
         }
     }
 

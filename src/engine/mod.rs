@@ -26,6 +26,7 @@ mod traffic;
 mod watch;
 
 pub use adopt::Door;
+pub use before_adopt::Adoptable;
 pub use drive::Evicts;
 pub use hold::{Hold, HoldError, Holder, Waits, acquire};
 pub use journal::{Appended, Journal};

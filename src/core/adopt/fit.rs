@@ -3,14 +3,16 @@
 use jiff::Timestamp;
 
 use super::scene::Scene;
-use super::{Begun, begin};
+use super::{Begun, begin, with_live_requests};
+use crate::core::eligibility::Eligible;
 use crate::core::journal::{Record, Run, RunStarted, Stage};
 use crate::core::objection::Objection;
 use crate::core::persist::{Delivery, with_earlier};
-use crate::core::plan::Plan;
+use crate::core::plan::{Plan, PodPlan};
+use crate::core::pod::{PodUid, PodView};
 use crate::core::policy::Policy;
 use crate::core::recommendation::Recommendation;
-use crate::core::resources::{ContainerResources, common, set_flags};
+use crate::core::resources::{ContainerResources, common, set_flags, words};
 use crate::core::revision::Revision;
 use crate::core::rollout::outcome::Ending;
 use crate::core::status::{command, ending_word};
@@ -20,6 +22,8 @@ use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 #[derive(Clone, PartialEq, Debug)]
 pub struct Proven {
     pub target: ContainerResources,
+    /// `target`, plus the values that earlier runs left on the same containers.
+    pub values: ContainerResources,
     pub revision: Revision,
     /// The run that ended so.
     pub run: u32,
@@ -42,7 +46,8 @@ pub fn proven(record: &Record, workload: &WorkloadRef) -> Result<Proven, Objecti
     };
     let (target, revision) = (started.target.clone(), started.revision.clone());
     let is_persisted = *ending == Ending::Persisted;
-    let proven = Proven { target, revision, run: number, is_persisted, start: None };
+    let values = with_earlier(&target, &run.baseline_blocks(), &record.left_on_pods());
+    let proven = Proven { target, values, revision, run: number, is_persisted, start: None };
     if ending.is_validated() {
         return Ok(proven);
     }
@@ -76,7 +81,7 @@ pub fn proven(record: &Record, workload: &WorkloadRef) -> Result<Proven, Objecti
         whole_pods: false,
         ..started.clone()
     };
-    Ok(Proven { target, revision, start: Some(Box::new(start)), ..proven })
+    Ok(Proven { values: target.clone(), target, revision, start: Some(Box::new(start)), ..proven })
 }
 
 /// What the pods of an undone run are back at, of the keys that it had changed and of those that earlier runs left there. `None`:
@@ -89,17 +94,43 @@ fn before(run: &Run, record: &Record) -> Option<ContainerResources> {
         .then(|| with_earlier(&before, &baselines, &record.left_on_pods()))
 }
 
-/// Pods without the values would be taken for those of the new template, and keep what they have.
-pub fn of_pods(plan: &Plan, workload: &WorkloadRef, target: &ContainerResources) -> Option<Objection> {
+/// The number of pods that were created since the run and have to be resized first. Any other pod without the values is an error: it
+/// would count as up to date and keep its old values.
+pub fn of_pods(
+    plan: &Plan,
+    workload: &WorkloadRef,
+    validated: &Proven,
+    is_new: impl Fn(&PodUid) -> bool,
+) -> Result<usize, Objection> {
     let behind = plan.eligible().filter(|(_, eligible)| !eligible.at_target || eligible.waits);
-    let behind = behind.map(|(pod, _)| format!("{} does not have them", pod.name));
+    // Only the run's own values can be applied as part of it, not those of earlier runs.
+    let is_resizable = |(pod, eligible): &(&PodPlan, &Eligible)| {
+        is_new(&pod.uid) && !eligible.waits && validated.values == validated.target
+    };
+    let (new, behind): (Vec<_>, Vec<_>) = behind.partition(is_resizable);
+    let behind = behind.iter().map(|(pod, _)| format!("{} does not have them", pod.name));
     let refused = plan.refused().map(|(pod, refusal)| format!("{} {refusal}", pod.name));
     let lacking = behind.chain(refused).collect::<Vec<_>>();
-    let first = lacking.first()?;
+    let Some(first) = lacking.first() else { return Ok(new.len()) };
     let more = if lacking.len() > 1 { format!(" (and {} more)", lacking.len() - 1) } else { String::new() };
     let sentence = format!("not every pod of {workload} has the values: pod {first}{more}");
-    let again = format!("{}{} --persist=adopt", command("rollout", workload), set_flags(target));
-    Some(Objection::new(sentence).hint(format!("this resizes them first: {again}")))
+    let again = format!("{}{} --persist=adopt", command("rollout", workload), set_flags(&validated.values));
+    Err(Objection::new(sentence).hint(format!("this resizes them first: {again}")))
+}
+
+/// What a manifest that another tool applies has to set besides the run's values, and what holding the workload suspends.
+pub fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods: &[PodView]) -> Vec<String> {
+    let explicit = with_live_requests(values.clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
+    let requests = (explicit != *values).then(|| {
+        format!(
+            "a missing request defaults to the limit, so the pods are kept only if the manifest sets {}",
+            words(&explicit)
+        )
+    });
+    let scaling = (workload.reference.kind == WorkloadKind::Rollout).then(|| {
+        "Argo Rollouts does not scale a paused Rollout, so autoscaling stops until the manifest is applied".to_owned()
+    });
+    requests.into_iter().chain(scaling).collect()
 }
 
 /// `until`: somebody else brings the manifest.

@@ -74,3 +74,26 @@ async fn a_signal_waits_for_the_command_and_replaces_no_pod() {
     assert_eq!(uids(&cluster), before, "{ended:?}");
     assert!(cluster.sandbox.view().list("deployments", "shop").iter().all(|web| web["spec"]["paused"] != true));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pods_created_since_the_run_are_resized_first() {
+    let desk = Desk::new();
+    let cluster = Cluster::start(&desk).await;
+    let ran = desk.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let (path, body) = ("/apis/apps/v1/namespaces/shop/deployments/web/scale", r#"{"spec": {"replicas": 4}}"#);
+    cluster.sandbox.request("PATCH", path, "application/merge-patch+json", body.into()).await.unwrap();
+    cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 4).await.unwrap();
+    let before = uids(&cluster);
+    let asked = desk.run(&["adopt", "deploy/web", "-n", "shop"]);
+    let prompt = asked.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(prompt.contains("first resizes 1 pod created since the run"), "{asked:?}");
+
+    let delivery = Delivery::begin(&desk, &cluster).await;
+    let view = cluster.sandbox.view();
+    for pod in view.list("pods", "shop") {
+        assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"], "150m");
+    }
+    let ended = delivery.end("150m").await;
+    assert_eq!((ended.code, uids(&cluster)), (Some(0), before), "{ended:?}");
+}

@@ -347,3 +347,28 @@ async fn a_job_keeps_its_settings_and_can_be_applied() {
     let plan = Ended::from(plan.env("SSL_CERT_FILE", "none.pem").env("SSL_CERT_DIR", "none").output().unwrap());
     assert!(plan.stderr.contains("parse error"), "the query reached the sandbox: {plan:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adopt_takes_the_same_files_and_contexts() {
+    let desk = Desk::new();
+    let clusters = two_clusters(&desk).await;
+    let merged = std::fs::read_to_string(desk.dir.path().join("merged")).unwrap();
+    let adopt = |more: &[&str]| -> Ended {
+        let args = ["adopt", "-n", "shop", "-f", "all.yaml", "--contexts=one,two", "--parallel=1", "--yes"];
+        desk.command(&[&args, more].concat()).env("KUBECONFIG", &merged).output().unwrap().into()
+    };
+    assert_eq!(adopt(&[]).code, Some(7), "no workload has a run");
+    assert_eq!(rollout_in_both(&desk, &["--contexts=one,two"]).code, Some(0));
+    // The command runs only once all four are held, although they start one at a time.
+    let held = adopt(&["--", "false"]);
+    assert_eq!((held.code, held.stdout.matches("not adopted").count()), (Some(1), 4), "{held:?}");
+    let ended = adopt(&[]);
+    assert!(ended.code == Some(0) && ended.stdout.contains("w1 (context two) adopted"), "{ended:?}");
+    for cluster in &clusters {
+        for name in ["w0", "w1"] {
+            let view = cluster.sandbox.view();
+            let spec = &view.get("deployments", "shop", name).unwrap()["spec"];
+            assert_eq!(spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], "50m");
+        }
+    }
+}
