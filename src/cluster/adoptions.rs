@@ -1,4 +1,4 @@
-//! The port to a workload that is held while its template changes. What is written next, the core says.
+//! The API calls of an adoption.
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -19,29 +19,29 @@ use super::{ClusterError, KubeCluster, explain, workloads};
 use crate::core::adopt::{ReplicaSet, Scene, Write};
 use crate::core::workload::WorkloadRef;
 
-/// What came of a write.
+/// The result of a write.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Wrote {
-    /// The object as it is now, or would be.
+    /// The resulting object.
     Done(Value),
-    /// It has changed since it was read, is gone, or the server has no time: look again.
+    /// A conflict, a deleted object or an overloaded server: read again and retry.
     Again,
-    /// The server, or an admission plugin, said no, in its words: asking again does not help.
+    /// Rejected by validation or admission, with the server's message. Not retryable.
     Refused(String),
 }
 
-/// What an adoption needs of a cluster.
+/// The cluster operations that an adoption needs.
 pub trait Adoptions: Send + Sync {
     /// The field manager of all writes to workloads.
     fn workload_manager(&self) -> &str;
 
-    /// The workload with all that decides whether a pod is replaced; `None` when there is none of that name.
+    /// Reads the workload with its ReplicaSets or pods; `None` if it does not exist.
     fn scene<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<Scene>, ClusterError>>;
 
-    /// Its `metadata.generation`; `None` when there is no answer.
+    /// The workload's `metadata.generation`; `None` if it cannot be read.
     fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>>;
 
-    /// Writes once. `dry_run`: only asks what would become of it. An error means that nobody knows.
+    /// Sends one write, without retries. After an error it is unknown whether it was applied.
     fn write<'a>(
         &'a self,
         workload: &'a WorkloadRef,
@@ -60,7 +60,7 @@ impl Adoptions for KubeCluster {
             let what = format!("cannot read {workload}");
             let found = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
             let Some(found) = found.map_err(|error| ClusterError::of(&what, &error))? else { return Ok(None) };
-            // After the object itself: what is told of it is at least as new.
+            // Read second, so that the revision hash is at least as new as the object.
             let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
             let has_sets = workload.kind.has_replica_sets();
             let sets = if has_sets { replica_sets(&self.read, workload, &view.selector).await? } else { Vec::new() };
@@ -120,7 +120,7 @@ impl Adoptions for KubeCluster {
                         calls.patch(name, &params, &Patch::Merge(patch))
                     };
                     if let Ok(request) = &mut request {
-                        // kube builds JSON patches with types of its own; only the name of the form differs.
+                        // `Patch::Json` takes only kube's own types; the request differs in nothing but this header.
                         request
                             .headers_mut()
                             .insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
@@ -137,7 +137,7 @@ impl Adoptions for KubeCluster {
                 Ok(written) => Ok(Wrote::Done(written)),
                 Err(kube::Error::Api(status)) => match Meaning::of(&status) {
                     Meaning::Conflict | Meaning::Gone | Meaning::Busy | Meaning::WebhookSilent => Ok(Wrote::Again),
-                    // Another pod of this name has come since.
+                    // The UID test failed: the pod was replaced by one with the same name.
                     Meaning::Invalid if matches!(write, Write::Pod { .. }) => Ok(Wrote::Again),
                     Meaning::Denied | Meaning::Invalid | Meaning::TooLarge | Meaning::NamespaceEnds => {
                         Ok(Wrote::Refused(explain::one_line(&status.message)))

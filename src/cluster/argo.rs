@@ -1,4 +1,4 @@
-//! Reading a Rollout of Argo Rollouts. Its pods are those of its stable `ReplicaSet`: canaries come and go.
+//! Reading an Argo Rollout. Only the pods of its stable ReplicaSet count, because canary pods are temporary.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
@@ -23,7 +23,7 @@ struct Status {
     collision_count: i64,
 }
 
-/// The Rollout; `None` when there is none of that name, or no such kind.
+/// `None` if the Rollout or its CRD does not exist.
 pub(super) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
     let namespace = &reference.namespace;
     let found = get(client, workloads(reference).get(&reference.name, &GetParams::default())).await;

@@ -1,4 +1,4 @@
-//! `kubectl kapr adopt`: the template of a workload gets the values that its pods have proven, and no pod is replaced.
+//! `kubectl kapr adopt`: writes validated values into pod templates without replacing pods.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,10 +41,10 @@ use crate::render::text::plural;
 use crate::render::wording::changes;
 use crate::store::{Store as _, Subject};
 
-/// Put proven values into the template of a workload, without replacing its pods
+/// Write validated values into the pod template without replacing pods
 ///
-/// For a run that was validated. The pods keep running, and later ones are born with the values. Where git, Argo CD, Flux or Helm
-/// owns the manifest, the values have to come from there: the command after `--` brings them, while the workloads are held.
+/// Running pods are kept, and new pods get the values. If git, Argo CD, Flux or Helm manages the manifest, the values
+/// must come from there: the command after `--` applies them while the workloads are held.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = super::examples::ADOPT)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -52,7 +52,7 @@ pub struct AdoptArgs {
     /// The workloads, as TYPE/NAME or TYPE NAME
     #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
     pub workload: Vec<String>,
-    /// Those of the namespace that have a validated run and these labels
+    /// Select the namespace's workloads that have these labels and a validated run
     #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload")]
     pub selector: Option<String>,
     /// The workloads of these recommendations: a file, directory, URL or -
@@ -70,10 +70,10 @@ pub struct AdoptArgs {
     /// With --hold or COMMAND, a workload no longer counts once it is held.
     #[arg(long, value_name = "N|auto", default_value = "16")]
     pub parallel: Parallel,
-    /// Hold the workloads until somebody else has delivered their manifests
+    /// Hold the workloads until another tool applies their manifests
     #[arg(long, conflicts_with = "command")]
     pub hold: bool,
-    /// How long to hold them at most
+    /// Maximum time to hold the workloads
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::core::policy::parse_timeout)]
     pub hold_timeout: Duration,
     /// Check that a new pod can start with the values
@@ -85,10 +85,10 @@ pub struct AdoptArgs {
     /// Keep the values even if pods have been OOM-killed or are crash-looping at them
     #[arg(long)]
     pub allow_unhealthy: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     pub yes: bool,
-    /// What delivers the manifests, such as `argocd app sync shop`
+    /// The command that applies the manifests, such as `argocd app sync shop`
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
@@ -122,7 +122,7 @@ impl AdoptArgs {
 pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::expect(&output.output, "adopt")?;
     if args.command.is_empty() && std::env::args_os().next_back().is_some_and(|last| last == "--") {
-        return Err(CommandError::usage("nothing follows --: write the command that brings the manifests there"));
+        return Err(CommandError::usage("expected the command that applies the manifests after --"));
     }
     let Clusters { sessions, is_partial } = if args.clusters.is_asked() {
         Clusters::open(&args.clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, "adopt")
@@ -158,7 +158,7 @@ pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> Co
         }
     });
     let (ends, brought) = bringer.beside(join_all(work), &doors).await;
-    // Said first: whoever reads of a workload that failed has to know whether the command was run.
+    // Reported before any workload's error, so that the user knows whether the command ran.
     let brought = bringer.result(brought, &unchanged).await;
     let worst = ends.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
     Ok(worst.max(brought?).max(floor))
@@ -172,7 +172,7 @@ async fn preflight<'a>(
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
         let checked = session.before().ask_to_adopt(&reference, args.request(session.clock.now())).await;
         if checked.is_err() {
-            expect_nobody(session, &reference).await?;
+            expect_no_holder(session, &reference).await?;
         }
         let label = label(args, session, &reference);
         let checked = checked.map_err(|error| match CommandError::from(error) {
@@ -189,7 +189,7 @@ async fn preflight<'a>(
         warn(&fit::doubts(workload, &one.session.cluster.workload_manager));
         let is_adopted = workload.new_pods_have(&proven.target) && (proven.is_persisted || proven.start.is_some());
         if is_adopted && *new_pods == 0 && args.verify_startup.is_none() {
-            let free = if args.waits_for_manifest() { ", and nobody holds it" } else { "" };
+            let free = if args.waits_for_manifest() { ", so it is not held" } else { "" };
             print(&format!("{} unchanged: the template has the values of its pods{free}\n", one.label))?;
             unchanged.push((one.session, workload.reference.clone(), proven.target.clone()));
         } else {
@@ -212,14 +212,17 @@ fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String 
     if place.is_empty() { full_name(workload) } else { format!("{} ({place})", full_name(workload)) }
 }
 
-/// Whoever is working on the workload is the reason why it cannot be adopted now.
-async fn expect_nobody(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
+/// Fails with the lease holder, if there is one: that explains a refusal best.
+async fn expect_no_holder(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
     let workload = session.workload(reference).await?;
     let operator = at_work(session.store.read_lease(&Subject::of(&workload)).await, session.clock.now());
     let Operator::Held { identity, silent: None, .. } = operator else { return Ok(()) };
     Err(CommandError::say(Exit::HeldByAnother, format!("{reference} is held by {}", readable(&identity)))
         .hint(format!("to follow it: {}", command("status -w", reference)))
-        .hint(format!("if that process is no more, this goes on within a minute: {}", command("resume", reference))))
+        .hint(format!(
+            "if that process has died, this command takes over within a minute: {}",
+            command("resume", reference)
+        )))
 }
 
 async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
@@ -254,8 +257,8 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
 async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<WorkloadRef>> {
     let labelled = session.cluster.labelled(&session.connection.namespace, selector).await?;
     let records = super::status::listed(session, false).await?;
-    let is_proven = |record: &Record| record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some();
-    let found = records.into_iter().filter(|one| one.record.as_ref().is_ok_and(is_proven));
+    let is_validated = |record: &Record| record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some();
+    let found = records.into_iter().filter(|one| one.record.as_ref().is_ok_and(is_validated));
     Ok(found.map(|one| one.workload).filter(|workload| labelled.contains(workload)).collect())
 }
 
@@ -296,15 +299,15 @@ fn question(args: &AdoptArgs, ready: &[Ready<'_>]) -> String {
     let context = distinct(ready.iter().map(|one| context(one.session)).collect());
     let held = humantime::format_duration(args.hold_timeout);
     let how = if args.hold {
-        format!(" They are held for at most {held} until somebody has delivered their manifests.")
+        format!(" They are held until their manifests are applied, for at most {held}.")
     } else if let Some(program) = args.command.first() {
-        format!(" They are held while {program} brings their manifests, for at most {held}.")
+        format!(" They are held while {program} applies their manifests, for at most {held}.")
     } else {
         String::new()
     };
     let startup = args.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
     format!(
-        "Put proven values into the templates in namespace {namespace} of context {context}, without replacing a pod. {all}.{how}{startup}"
+        "Write validated values into the templates in namespace {namespace} of context {context}, without replacing a pod. {all}.{how}{startup}"
     )
 }
 
@@ -325,7 +328,7 @@ async fn adopt(args: &AdoptArgs, one: Ready<'_>, door: &Door, stop: watch::Recei
     let decide = move |record: &Record| {
         let proven = fit::proven(record, &reference)?;
         if proven.run != number {
-            let sentence = format!("run {} of {reference} was begun since the question", proven.run);
+            let sentence = format!("run {} of {reference} has started since the confirmation", proven.run);
             return Err(CommandError::refused(sentence));
         }
         Ok(request.entries(record, proven, is_in_template))
@@ -344,7 +347,7 @@ async fn adopt(args: &AdoptArgs, one: Ready<'_>, door: &Door, stop: watch::Recei
     };
     let end = conduct_on(session, task, Stage { screen, door, traffic: None, stop: Some(stop) }).await;
     let end = end.map(|result| exit_of(result.exit_code));
-    // One that has the values already does not have to be held.
+    // A workload that has the values already needs no hold.
     let is_done = matches!(end, Ok(Exit::Done));
     door.answer(is_done);
     if !is_done {

@@ -1,4 +1,4 @@
-//! The command that brings manifests while their workloads are held, as `adopt … -- COMMAND` is told.
+//! The deploy command of `adopt … -- COMMAND`, which applies the manifests while their workloads are held.
 
 use std::time::Duration;
 
@@ -15,18 +15,18 @@ use crate::engine::Door;
 use crate::error::{CommandError, CommandResult};
 use crate::render::wording::changes;
 
-/// A manifest that a command has brought is seen within this time.
+/// How long after the command has ended to report that the manifests are still awaited.
 const SOON: Duration = Duration::from_secs(10);
 
 /// A workload that did not have to be held, with the values of its pods.
 pub type Unchanged<'a> = (&'a Session, WorkloadRef, ContainerResources);
 
 pub struct Bringer<'a> {
-    /// Empty where somebody else brings them, or nobody.
+    /// Empty with `--hold`, and when kapr patches the template itself.
     command: &'a [String],
     words: String,
     runs: watch::Sender<bool>,
-    /// The signal that lets everybody go.
+    /// The signal that releases all workloads.
     stop: watch::Sender<Option<i32>>,
 }
 
@@ -40,8 +40,8 @@ impl<'a> Bringer<'a> {
         self.stop.subscribe()
     }
 
-    /// Goes on with the work on the workloads, and runs the command when all are held. With what each ended, and whether the
-    /// command was run.
+    /// Drives `work` and runs the command once all workloads are held. Returns each workload's result, and whether the
+    /// command ran.
     pub async fn beside(
         &self,
         work: impl Future<Output = Vec<CommandResult>> + Unpin,
@@ -54,7 +54,7 @@ impl<'a> Bringer<'a> {
                 if *self.runs.borrow() && !is_adopted {
                     let words = &self.words;
                     warn(&[format!(
-                        "nobody is held any more, and `{words}` still runs: what it brings now replaces the pods"
+                        "the workloads are released, but `{words}` is still running: what it applies now replaces the pods"
                     )]);
                 }
                 (ends, brings.await)
@@ -65,14 +65,14 @@ impl<'a> Bringer<'a> {
         ended
     }
 
-    /// Some commands only start something. After a moment it is said what is still waited for.
+    /// Finishes `work`. Some commands only trigger a sync, so a longer wait is explained.
     async fn patiently(&self, work: impl Future<Output = Vec<CommandResult>> + Unpin) -> Vec<CommandResult> {
         match select(work, Box::pin(tokio::time::sleep(SOON))).await {
             Either::Left((ends, _)) => ends,
             Either::Right(((), work)) => {
                 if !self.words.is_empty() && self.stop.borrow().is_none() {
                     tell(&format!(
-                        "`{}` has ended; manifests with the values of the pods are still waited for. Ctrl-C lets go\n",
+                        "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads\n",
                         self.words
                     ));
                 }
@@ -81,16 +81,17 @@ impl<'a> Bringer<'a> {
         }
     }
 
-    /// Runs the command. It may wait for the pods, so it runs beside. `false`: it was not run.
+    /// Runs the command; `false` if it was skipped. It may wait for the rollout, so it runs concurrently with the
+    /// adoptions.
     async fn bring(&self, doors: &[Door]) -> CommandResult<bool> {
         let Some((program, arguments)) = self.command.split_first() else { return Ok(true) };
         let are_shut = !futures::future::join_all(doors.iter().map(Door::is_shut)).await.contains(&false);
-        // The first of them may have been let go while the last one was not held yet.
+        // The first workload may have been released before the last one was held.
         if !are_shut || doors.iter().any(Door::is_let_go) || self.stop.borrow().is_some() {
             doors.iter().for_each(Door::let_go);
             return Ok(false);
         }
-        // Whoever interrupts in a terminal reaches it, too; killed in the middle, it would leave a release half upgraded.
+        // Never killed, which could leave a release half upgraded. Ctrl-C in a terminal reaches it directly.
         self.runs.send_replace(true);
         let ended = Process::new(program).args(arguments).status().await;
         self.runs.send_replace(false);
@@ -101,20 +102,20 @@ impl<'a> Bringer<'a> {
         };
         doors.iter().for_each(Door::let_go);
         Err(CommandError::say(Exit::Unexpected, failed)
-            .hint("the workloads are let go; their pods were not replaced for it")
-            .hint("repair the command, and type the same again"))
+            .hint("the workloads are released, and no pod was replaced")
+            .hint("fix the command and run adopt again"))
     }
 
-    /// What the command adds to the end of the workloads. `settled`: those that nobody had to hold, with what their pods have.
+    /// The command's own exit code. `settled` are the workloads that were not held.
     pub async fn result(&self, brought: CommandResult<bool>, settled: &[Unchanged<'_>]) -> CommandResult {
-        // A command that was interrupted with us has not failed.
+        // A command that was interrupted together with kapr has not failed.
         if let Some(signal) = *self.stop.borrow() {
             return Ok(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
         }
         let words = &self.words;
         if !brought? {
             warn(&[format!(
-                "`{words}` was not run: not every workload was held, and its pods would have been replaced"
+                "`{words}` was not run: a workload could not be held, so its pods would have been replaced"
             )]);
             return Ok(Exit::Done);
         }
@@ -125,8 +126,7 @@ impl<'a> Bringer<'a> {
             let now = common(&workload.template, had);
             let changes = changes(&now, std::slice::from_ref(had), "→").join("; ");
             warn(&[format!(
-                "`{words}` has brought {reference} other values than its pods have ({changes}): this is an ordinary rollout, \
-                 which replaces the pods"
+                "`{words}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
             )]);
             exit = Exit::DoneExcept;
         }
@@ -134,8 +134,8 @@ impl<'a> Bringer<'a> {
     }
 }
 
-/// The first signal lets everybody go, as soon as nothing is being brought: what comes then replaces the pods. The second
-/// one ends this process.
+/// The first signal releases all workloads, but only after the command has ended: a manifest applied later would
+/// replace the pods. The second signal exits at once.
 async fn heed(stop: watch::Sender<Option<i32>>, mut runs: watch::Receiver<bool>, words: String) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;

@@ -1,5 +1,4 @@
-//! A Rollout of Argo Rollouts in the middle of an update: its stable pods are about to be replaced, and its canaries are judged
-//! by somebody else.
+//! Preflight and status rules that apply only to Argo Rollouts.
 
 use super::journal::Record;
 use super::objection::Objection;
@@ -10,23 +9,23 @@ use super::rollout::observation::{Observation, WorkloadSighting};
 use super::rollout::outcome::Ending;
 use super::workload::{WorkloadKind, WorkloadRef};
 
-/// Why a run may not begin now.
+/// Refuses a run during an update: the stable pods are about to be replaced, and Argo Rollouts is analyzing the canary.
 pub fn unfinished(workload: &WorkloadRef, plan: &Plan) -> Option<Objection> {
     if workload.kind != WorkloadKind::Rollout {
         return None;
     }
     let older = plan.eligible().filter(|(_, pod)| pod.concerns.contains(&Concern::OlderTemplate)).count();
-    let sentence = format!("{workload} is in the middle of an update: its stable pods are of an older template");
+    let sentence = format!("{workload} is in the middle of an update: its stable pods have an older template");
     (older > 0).then(|| Objection::new(sentence).hint(format!("let it finish, or undo it, first: {}", look(workload))))
 }
 
-/// Policies know the kinds of Kubernetes only.
+/// The admission policies of `--persist` match only built-in kinds.
 pub fn without_policy(workload: &WorkloadRef, persist: Persist) -> Option<Objection> {
     let is_by_policy = match persist {
         Persist::None | Persist::Adopt => false,
         Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => true,
     };
-    let sentence = format!("--persist={} is not for {workload}, which is of Argo Rollouts", persist.name());
+    let sentence = format!("--persist={} does not support Argo Rollouts such as {workload}", persist.name());
     (is_by_policy && workload.kind == WorkloadKind::Rollout).then(|| {
         Objection::new(sentence).hint("--persist=adopt puts the values into its template, and no pod is replaced")
     })
@@ -46,7 +45,7 @@ pub fn repair_command(workload: &WorkloadRef, count: i64) -> String {
     )
 }
 
-/// How to see where it stands.
+/// The command that shows the Rollout's progress.
 pub fn look(workload: &WorkloadRef) -> String {
     format!("kubectl argo rollouts get rollout {} -n {}", workload.name, workload.namespace)
 }

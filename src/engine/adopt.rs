@@ -1,4 +1,4 @@
-//! Performing an adoption: look, let the core say the next write, write, look again.
+//! The adoption loop: read the state, get the next write from the core, perform it.
 
 use std::time::Duration;
 
@@ -17,27 +17,27 @@ use crate::core::adopt::{
     unpause,
 };
 
-/// A controller answers within a second; a busy one takes some.
+/// How long to wait for a controller. It normally reacts within a second.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// One small question, while a manifest is waited for: there may be hundreds of workloads, and ten minutes.
+/// The poll interval while a manifest is awaited, which can take minutes for hundreds of workloads.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// What an unanswered request is tried again after.
+/// The delay before a failed request is retried.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// So many labels are on their way at once.
+/// The maximum number of pod patches in flight.
 const AT_ONCE: usize = 16;
 
 /// An adoption needs at most five rounds of writes. Many more mean that a controller or a webhook reverts them.
 const MAX_ROUNDS: usize = 20;
 
-/// Between who holds a workload and who brings its manifest.
+/// Tells the deploy command when the workload is held and applying its manifest is safe.
 #[derive(Clone, Debug)]
 pub struct Door {
-    /// Whether its manifest may come without a pod being replaced; `None` as long as nobody knows.
+    /// Whether applying the manifest is safe; `None` until that is known.
     shut: watch::Sender<Option<bool>>,
     let_go: watch::Sender<bool>,
 }
@@ -49,28 +49,27 @@ impl Default for Door {
 }
 
 impl Door {
-    /// Waits for the answer whether the manifest of the workload may come: no pod is replaced for it.
+    /// Waits until it is known whether applying the manifest replaces no pod.
     pub async fn is_shut(&self) -> bool {
         self.shut.subscribe().wait_for(Option::is_some).await.is_ok_and(|shut| *shut == Some(true)) && !self.is_let_go()
     }
 
-    /// The first answer counts.
+    /// Only the first call has an effect.
     pub fn answer(&self, is_shut: bool) {
         self.shut.send_if_modified(|shut| shut.is_none() && shut.replace(is_shut).is_none());
     }
 
-    /// Nothing is waited for any more.
+    /// Cancels the wait for the manifest.
     pub fn let_go(&self) {
         self.let_go.send_replace(true);
     }
 
-    /// Whether nobody waits for its manifest any more.
     pub fn is_let_go(&self) -> bool {
         *self.let_go.borrow()
     }
 }
 
-/// Through what an order is carried out.
+/// Executes the tasks of an adoption.
 pub(super) struct Hands<'a, C> {
     pub cluster: &'a C,
     pub clock: &'a dyn Clock,
@@ -101,7 +100,8 @@ impl<C: Cluster + Sync> Hands<'_, C> {
     }
 
     async fn begin(&self, order: &Order, until: Option<Timestamp>) -> Answer {
-        // A policy of ours would change the template beside us. Who may not see policies learns it from the dry run.
+        // A persistence policy would mutate the template too. For a user who cannot list policies, the dry run detects
+        // it.
         if let Err(error @ ClusterError::Unknown { .. }) = clear(self.cluster, &order.workload).await {
             return Answer::Refused(error.to_string());
         }
@@ -112,7 +112,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
         self.begun(order, |seen| undo(earlier, seen)).await
     }
 
-    /// Looks until the workload's controller has looked, too.
+    /// Plans once the controller has observed the current generation.
     async fn begun(&self, order: &Order, of: impl Fn(&Scene) -> Option<Begun>) -> Answer {
         let mut until = Instant::now() + PATIENCE;
         loop {
@@ -126,22 +126,21 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                 Some(Begun::Adoption(adoption)) => return self.rehearsed(order, *adoption, &seen).await,
                 Some(Begun::NotYet) if Instant::now() < until => tokio::time::sleep(LOOK_EVERY).await,
                 Some(Begun::NotYet) => {
-                    let why = format!("the controller of {} does not look at it", order.workload);
+                    let why = format!("the controller of {} has not observed its current generation", order.workload);
                     return Answer::Refused(why);
                 }
             }
         }
     }
 
-    /// Asks what admission makes of the first write: a template that comes out otherwise would replace every pod.
+    /// Tries the writes as a dry run. A template that admission mutates would replace every pod.
     async fn rehearsed(&self, order: &Order, adoption: Adoption, seen: &Scene) -> Answer {
         for write in &preview(&adoption, seen) {
             match self.cluster.write(&order.workload, write, true).await {
                 Err(error) => return Answer::Refused(error.to_string()),
                 Ok(Wrote::Refused(why)) => return Answer::Refused(why),
                 Ok(Wrote::Done(answer)) if adoption.is_altered(seen, write, &answer) => {
-                    let why =
-                        "an admission webhook or policy changes the template on its way, which would replace every pod";
+                    let why = "an admission webhook or policy mutates the template, which would replace every pod";
                     return Answer::Refused(format!("{}: {why}", order.workload));
                 }
                 Ok(Wrote::Done(_) | Wrote::Again) => {}
@@ -177,7 +176,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                 }
                 Next::Wait(Awaited::Controller) if progress.elapsed() >= PATIENCE => {
                     return Answer::Stuck(format!(
-                        "the controller of {} does not take the template up",
+                        "the controller of {} does not report its pods as updated",
                         order.workload
                     ));
                 }
@@ -191,7 +190,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                 Next::Write(writes) => match self.write(order, writes).await {
                     Ok(true) => (progress, rounds) = (Instant::now(), rounds + 1),
                     Ok(false) if progress.elapsed() < PATIENCE => tokio::time::sleep(LOOK_EVERY).await,
-                    Ok(false) => return Answer::Stuck(format!("{} changes all the time", order.workload)),
+                    Ok(false) => return Answer::Stuck(format!("{} keeps changing", order.workload)),
                     Err(why) => return Answer::Stuck(why),
                 },
             }
@@ -218,7 +217,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
         Err(Answer::Stuck(format!("cannot release {}: it keeps changing", order.workload)))
     }
 
-    /// Comes back when the workload says something else than was seen, or when it is time to let go.
+    /// Returns when the workload's generation changes, at the deadline, or on cancellation.
     async fn wait_for_delivery(&self, order: &Order, seen: &Scene, until: Option<Timestamp>) {
         loop {
             tokio::time::sleep(ASK_EVERY).await;
@@ -229,7 +228,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
         }
     }
 
-    /// `false`: something has changed meanwhile.
+    /// Returns `false` if a write has to be retried.
     async fn write(&self, order: &Order, writes: Vec<Write>) -> Result<bool, String> {
         let write = |write| async move { self.cluster.write(&order.workload, &write, false).await };
         let mut answers = iter(writes).map(write).buffer_unordered(AT_ONCE);
@@ -238,7 +237,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
             match answer {
                 Ok(Wrote::Done(_)) => {}
                 Ok(Wrote::Again) => all = false,
-                // Whether it was made is seen at the next look.
+                // The next read shows whether the write was applied.
                 Err(ClusterError::Unknown { .. }) if !self.door.is_let_go() => {
                     tokio::time::sleep(RETRY).await;
                     all = false;
@@ -250,7 +249,8 @@ impl<C: Cluster + Sync> Hands<'_, C> {
         Ok(all)
     }
 
-    /// `since`: is put off by the time that this takes. While nobody answers, a controller cannot be late.
+    /// Reads the state, retrying during an outage. Advances `since` by the time taken, which does not count against the
+    /// controller.
     async fn scene(&self, order: &Order, since: &mut Instant) -> Result<Scene, Answer> {
         let begun = Instant::now();
         loop {

@@ -1,4 +1,4 @@
-//! What is asked before the template of a workload gets the values of a run.
+//! The preflight checks of an adoption.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +71,7 @@ impl Before<'_> {
         }
     }
 
-    /// Why the template cannot get these values without pods being replaced.
+    /// Why the template cannot get these values without replacing pods.
     pub(super) async fn unfit(
         &self,
         reference: &WorkloadRef,

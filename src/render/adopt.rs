@@ -1,5 +1,4 @@
-//! Several workloads whose templates get proven values at the same time: a line for each thing that is worth a word, with
-//! the workload in front, and one for each result.
+//! The text output of `adopt`. Workloads are adopted concurrently, so each line starts with the workload's name.
 
 use std::io;
 
@@ -11,12 +10,12 @@ use crate::core::rollout::event::{Event, Level};
 use crate::core::rollout::outcome::{Conclusion, Ending, RunResult};
 use crate::core::rollout::waiting::WaitReason;
 
-/// One of them. Results go to stdout, the rest to stderr.
+/// The reporter of one workload. Results go to stdout, everything else to stderr.
 pub struct Adopted {
     workload: String,
     stdout: Sink,
     stderr: Sink,
-    /// Says that it is held, once.
+    /// The hold is reported only once.
     told_held: bool,
 }
 
@@ -39,7 +38,7 @@ impl Reporter for Adopted {
             Event::Waiting { on: Some(on) } if !self.told_held && matches!(on.reason, WaitReason::Delivery) => {
                 self.told_held = true;
                 let until = on.until.map_or(String::new(), |until| format!(" until {}", text::time(until)));
-                self.say(&format!("held{until}: no pod is replaced while its manifest is brought"));
+                self.say(&format!("held{until}: no pod is replaced while its manifest is applied"));
             }
             Event::Result(result) => {
                 self.stdout.put(&format!("{} {}\n", self.workload, told(result)));
@@ -69,8 +68,8 @@ impl Reporter for Adopted {
 
 fn told(result: &RunResult) -> String {
     match &result.conclusion {
-        Conclusion::Ended(Ending::Persisted) => "adopted: the template has the proven values".to_owned(),
-        Conclusion::Ended(Ending::ValidatedWithoutPersistence) => "not adopted; nobody holds it".to_owned(),
+        Conclusion::Ended(Ending::Persisted) => "adopted: the template has the validated values".to_owned(),
+        Conclusion::Ended(Ending::ValidatedWithoutPersistence) => "not adopted; the workload is released".to_owned(),
         _ => wording::outcome(result).2,
     }
 }

@@ -116,7 +116,7 @@ pub(super) fn settle(adoption: &Adoption, seen: &Scene, template: &Template) -> 
         return let_roll(adoption, seen, LET_GO.to_owned());
     }
     if seen.alive().any(|set| set.name() != stable.name()) {
-        return let_roll(adoption, seen, "its pods are of another template".to_owned());
+        return let_roll(adoption, seen, "its pods belong to another template".to_owned());
     }
     // One write at a time. The controller creates an empty ReplicaSet for the new template even while paused, and would create it
     // again if it saw the deletion before the edit.

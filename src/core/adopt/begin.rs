@@ -1,4 +1,4 @@
-//! Whether a workload can be held, and what has to be remembered of it then.
+//! Planning an adoption, or refusing a workload that cannot be held safely.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,17 @@ use crate::core::persist::Block;
 use crate::core::resources::ContainerResources;
 use crate::core::workload::WorkloadKind;
 
-/// What follows from the workload as it is.
+/// The result of planning.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Begun {
     Adoption(Box<Adoption>),
-    /// The workload's controller has not looked at it yet: ask again.
+    /// The controller has not observed the current generation; retry.
     NotYet,
-    /// Why not, as the rest of a sentence that begins with the workload.
+    /// The reason, worded to follow the workload's name.
     Refused(String),
 }
 
-/// An adoption of these values, on top of what the template has.
+/// Plans to overlay `values` on the template's resources.
 pub fn begin(seen: &Scene, values: &ContainerResources, until: Option<Timestamp>) -> Begun {
     let Some(template) = seen.template() else { return Begun::Refused("has a template that cannot be read".into()) };
     if seen.workload["spec"]["workloadRef"].is_object() {
@@ -37,14 +37,13 @@ pub fn begin(seen: &Scene, values: &ContainerResources, until: Option<Timestamp>
     of_blocks(seen, want, had, until)
 }
 
-/// Takes an adoption back that is over. `None`: the template does not have its values any more.
+/// Plans to undo a finished adoption. `None` if the template no longer has its values.
 pub fn undo(earlier: &Adoption, seen: &Scene) -> Option<Begun> {
     let template = seen.template().filter(|template| has(template, &earlier.want))?;
     if let Some(delivery) = template.delivery {
         let source = delivery.source();
         let why = format!(
-            "is delivered by {delivery}: revert the change in {source}, and have it delivered under `kubectl kapr adopt`, which \
-             keeps the pods"
+            "is managed by {delivery}: revert the change in {source} and apply it under `kubectl kapr adopt`, which keeps the pods"
         );
         return Some(Begun::Refused(why));
     }
@@ -103,14 +102,14 @@ fn stalled_partition(seen: &Scene) -> Option<String> {
     })
 }
 
-/// Pods of an older template would be taken for those of the new one.
+/// Refuses a rollout in progress: pods of an older template would count as up to date.
 fn unfinished(seen: &Scene, touched: &BTreeMap<String, Block>) -> Option<String> {
     match seen.kind {
         WorkloadKind::Deployment => {
             let (template, rest) = (seen.template()?, seen.rest(touched));
             let is_one = seen.alive().count() <= 1;
             let is_current = seen.current().is_none_or(|set| set.is_of(&template, &rest, touched));
-            let why = "has a rollout that is not finished: `kubectl rollout status` waits for it";
+            let why = "has a rollout in progress: `kubectl rollout status` waits for it";
             (!is_one || !is_current).then(|| why.to_owned())
         }
         WorkloadKind::Rollout => {
@@ -123,13 +122,13 @@ fn unfinished(seen: &Scene, touched: &BTreeMap<String, Block>) -> Option<String>
             let more = if older.len() > 1 { format!(" and {} more", older.len() - 1) } else { String::new() };
             let why = match (seen.strategy()["type"].as_str(), seen.strategy()["rollingUpdate"]["partition"].as_i64()) {
                 (Some("OnDelete"), _) => "its strategy OnDelete keeps them until they are deleted",
-                (_, Some(1..)) => "its partition keeps them back",
+                (_, Some(1..)) => "its partition excludes them",
                 _ => "`kubectl rollout status` waits for the rollout",
             };
             Some(format!("has pods of an older template ({first}{more}): {why}"))
         }
         WorkloadKind::ReplicaSet | WorkloadKind::Job => {
-            Some("is of a kind whose template no rollout follows: put the values into its manifest".to_owned())
+            Some("does not roll out template changes: put the values into its manifest".to_owned())
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What cannot be held, and how an adoption is taken back from wherever it stands.
+//! Refusals, and undoing an adoption from any point.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -29,12 +29,12 @@ fn begun(seen: &Scene) -> Result<Adoption, String> {
 }
 
 #[test]
-fn a_deployment_that_does_not_stand_still_is_refused() {
+fn a_paused_or_updating_deployment_is_refused() {
     let mut seen = deployment("20m", "20m");
     assert!(begun(&seen).is_ok());
     seen.workload["spec"]["paused"] = true.into();
     assert_eq!(begun(&seen).unwrap_err(), "is paused: `kubectl rollout resume` first");
-    let rolls = "has a rollout that is not finished: `kubectl rollout status` waits for it";
+    let rolls = "has a rollout in progress: `kubectl rollout status` waits for it";
     assert_eq!(begun(&deployment("25m", "20m")).unwrap_err(), rolls);
     let mut two = deployment("20m", "20m");
     two.sets.extend(deployment("20m", "25m").sets);
@@ -46,7 +46,7 @@ fn a_deployment_that_does_not_stand_still_is_refused() {
 
 #[rstest]
 #[case(json!({"type": "OnDelete"}), "its strategy OnDelete keeps them until they are deleted")]
-#[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}), "its partition keeps them back")]
+#[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}), "its partition excludes them")]
 #[case(json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}), "`kubectl rollout status` waits for the rollout")]
 fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] why: &str) {
     let mut seen = deployment("20m", "20m");
@@ -56,7 +56,7 @@ fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] why: &st
     let mut seen = Scene { kind: WorkloadKind::StatefulSet, newest: Some("new".into()), pods: vec![old], ..seen };
     assert_eq!(begun(&seen).unwrap_err(), format!("has pods of an older template (db-0): {why}"));
     seen.newest = Some("old".into());
-    assert!(begun(&seen).is_ok(), "a partition or OnDelete alone is the user's own business");
+    assert!(begun(&seen).is_ok(), "a partition or OnDelete alone is allowed");
 }
 
 #[rstest]
@@ -79,27 +79,26 @@ fn only_known_strategies_are_allowed(
 }
 
 #[test]
-fn what_is_over_is_taken_back_only_where_the_template_has_it() {
+fn undo_requires_the_adopted_values_in_the_template() {
     let seen = deployment("20m", "20m");
     let adoption = begun(&seen).unwrap();
-    assert_eq!(undo(&adoption, &seen), None, "it is back already");
-    assert_eq!(undo(&adoption, &deployment("99m", "99m")), None, "somebody has other values there by now");
+    assert_eq!(undo(&adoption, &seen), None, "already restored");
+    assert_eq!(undo(&adoption, &deployment("99m", "99m")), None, "the template has changed since");
     let mut adopted = deployment("30m", "30m");
-    let Some(Begun::Adoption(back)) = undo(&adoption, &adopted) else { panic!("not taken back") };
+    let Some(Begun::Adoption(back)) = undo(&adoption, &adopted) else { panic!("not undone") };
     assert_eq!((&back.want, &back.had, back.undoes), (&adoption.had, &adoption.want, true));
     adopted.workload["spec"]["paused"] = true.into();
     let paused = "is paused: `kubectl rollout resume` first".to_owned();
-    assert_eq!(undo(&adoption, &adopted), Some(Begun::Refused(paused)), "by the user, after it was over");
+    assert_eq!(undo(&adoption, &adopted), Some(Begun::Refused(paused)), "paused by the user after the adoption");
     adopted.workload["metadata"]["labels"] = json!({"argocd.argoproj.io/instance": "shop"});
-    let why = "is delivered by Argo CD: revert the change in git, and have it delivered under `kubectl kapr adopt`, which keeps \
-               the pods"
-        .to_owned();
+    let why =
+        "is managed by Argo CD: revert the change in git and apply it under `kubectl kapr adopt`, which keeps the pods"
+            .to_owned();
     assert_eq!(undo(&adoption, &adopted), Some(Begun::Refused(why)));
 }
 
-/// Killed anywhere, it goes back, and nobody stays held.
 #[test]
-fn what_is_under_way_is_taken_back_from_wherever_it_stands() {
+fn an_unfinished_adoption_is_undone_from_any_point() {
     let seen = deployment("20m", "20m");
     let back = begun(&seen).unwrap().back();
     assert_eq!(next(&back, &seen), Next::Done, "nothing was written");
@@ -110,22 +109,25 @@ fn what_is_under_way_is_taken_back_from_wherever_it_stands() {
     };
     let writes = |next: Next| format!("{next:?}");
     assert!(writes(next(&back, &held("30m", "20m"))).contains("20m"), "the old values");
-    assert!(writes(next(&back, &held("20m", "20m"))).contains("remove"), "let go");
+    assert!(writes(next(&back, &held("20m", "20m"))).contains("remove"), "released");
     let mut image = held("30m", "20m");
     image.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
-    assert!(writes(next(&back, &image)).contains("remove"), "a manifest with more than the values came: let go");
+    assert!(
+        writes(next(&back, &image)).contains("remove"),
+        "a manifest with more than the values was applied: released"
+    );
 
-    // What somebody else has brought stays, and the pods become those of it.
+    // A template that another tool applied stays, and the ReplicaSet follows it.
     let brought = Adoption { until: Some(Timestamp::MAX), ..back };
     let first = writes(next(&brought, &held("30m", "20m")));
     assert!(first.contains("ReplicaSet") && first.contains("30m"), "{first}");
-    assert!(writes(next(&brought, &held("30m", "30m"))).contains("remove"), "let go");
+    assert!(writes(next(&brought, &held("30m", "30m"))).contains("remove"), "released");
     assert_eq!(next(&brought, &deployment("30m", "30m")), Next::Done);
 }
 
-/// While it is held, others may change the rest of its strategy.
+/// Others may change the rest of the strategy during the hold.
 #[test]
-fn only_what_holds_it_is_taken_back() {
+fn release_restores_only_the_hold_field() {
     let with = |kind, strategy: Value| {
         let mut seen = Scene { kind, newest: Some("new".into()), ..deployment("30m", "30m") };
         seen.workload["spec"]["updateStrategy"] = strategy;
@@ -140,7 +142,7 @@ fn only_what_holds_it_is_taken_back() {
     let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": i32::MAX, "maxUnavailable": 2}});
     let freed = with(WorkloadKind::StatefulSet, strategy).freed(&stateful_set);
     assert_eq!(freed, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}));
-    // Somebody who sets a partition while a manifest is waited for does not find it gone.
+    // A partition that a user sets while the manifest is awaited is kept.
     let waiting = Adoption { until: Some(Timestamp::MAX), ..stateful_set };
     let mut changed =
         with(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}));
@@ -151,7 +153,7 @@ fn only_what_holds_it_is_taken_back() {
 }
 
 #[test]
-fn another_strategy_is_the_users_own() {
+fn a_strategy_changed_by_the_user_is_kept() {
     let strategy =
         |unavailable: u32| json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": unavailable}});
     let at = |cpu, unavailable| {
@@ -162,7 +164,7 @@ fn another_strategy_is_the_users_own() {
     };
     let adoption = begun(&at("20m", 1)).unwrap();
     assert_eq!(next(&adoption, &at("30m", 2)), Next::Done, "not written back");
-    let Some(Begun::Adoption(back)) = undo(&adoption, &at("30m", 2)) else { panic!("not taken back") };
+    let Some(Begun::Adoption(back)) = undo(&adoption, &at("30m", 2)) else { panic!("not undone") };
     assert_eq!(back.strategy, strategy(2));
 }
 
@@ -176,12 +178,12 @@ fn another_strategy_is_the_users_own() {
     json!({"managedFields": [{"operation": "Apply", "fieldsV1": {"f:spec": {"f:updateStrategy": {"f:type": {}}}}}]}),
     Some("spec.updateStrategy.type")
 )]
-// The defaults of the API server belong to whoever has made the object.
+// Server defaults are owned by the manager that created the object.
 #[case::created(
     json!({"managedFields": [{"operation": "Update", "fieldsV1": {"f:spec": {"f:updateStrategy": {"f:type": {}}}}}]}),
     None
 )]
-fn a_manifest_that_would_let_it_go(#[case] meta: Value, #[case] want: Option<&str>) {
+fn a_manifest_that_sets_the_hold_field_is_detected(#[case] meta: Value, #[case] want: Option<&str>) {
     let seen = Scene { kind: WorkloadKind::DaemonSet, ..deployment("20m", "20m") };
     let seen = Scene { workload: json!({"metadata": meta}), ..seen };
     assert_eq!(seen.field_of_manifest(), want);

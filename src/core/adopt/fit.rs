@@ -1,4 +1,4 @@
-//! Why the values of the last run may not be put into the template now.
+//! Preflight rules of an adoption: which values may be adopted, and when it is refused.
 
 use jiff::Timestamp;
 
@@ -18,30 +18,30 @@ use crate::core::rollout::outcome::Ending;
 use crate::core::status::{command, ending_word};
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
-/// Values that all pods of a workload were seen at when its last run ended.
+/// The values that all pods of a workload had when its last run ended.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Proven {
     pub target: ContainerResources,
     /// `target`, plus the values that earlier runs left on the same containers.
     pub values: ContainerResources,
     pub revision: Revision,
-    /// The run that ended so.
+    /// That run's number.
     pub run: u32,
-    /// It has come to its end with the values in the template.
+    /// Whether the run ended with the values in the template.
     pub is_persisted: bool,
-    /// That run was undone: one of their own is written down for the values that its pods went back to.
+    /// Set if the run was rolled back: the new run to record for the restored values.
     pub start: Option<Box<RunStarted>>,
 }
 
-/// What may be put into the template now.
+/// The values that may be adopted now.
 pub fn proven(record: &Record, workload: &WorkloadRef) -> Result<Proven, Objection> {
     let Some(run) = &record.run else {
-        let sentence = format!("{workload} has no run that has proven any values");
+        let sentence = format!("{workload} has no validated run");
         return Err(Objection::new(sentence).hint(format!("{} --set requests.cpu=VALUE", command("rollout", workload))));
     };
     let (number, started) = (run.started.run, &run.started);
     let Stage::Ended { ending, .. } = &run.stage else {
-        let sentence = format!("run {number} of {workload} is not over");
+        let sentence = format!("run {number} of {workload} has not finished");
         return Err(Objection::new(sentence).hint(command("status", workload)).hint(command("resume", workload)));
     };
     let (target, revision) = (started.target.clone(), started.revision.clone());
@@ -56,15 +56,15 @@ pub fn proven(record: &Record, workload: &WorkloadRef) -> Result<Proven, Objecti
         && let Some(aborted) = record.unproven(values)
     {
         let sentence = format!(
-            "the pods of {workload} are back at values of run {aborted}, which was aborted: nothing has proven them"
+            "the pods of {workload} are back at the values of aborted run {aborted}, which were never validated"
         );
         let again = format!("{}{} --persist=adopt", command("rollout", workload), set_flags(values));
-        return Err(Objection::new(sentence).hint(format!("to prove and keep them: {again}")));
+        return Err(Objection::new(sentence).hint(format!("to validate and keep them: {again}")));
     }
     let back = back.and_then(|target| Recommendation::new(workload.clone(), target).ok());
     let Some(back) = back else {
         let sentence =
-            format!("run {number} of {workload} has not proven its values: it ended as {}", ending_word(ending));
+            format!("run {number} of {workload} did not validate its values: it ended as {}", ending_word(ending));
         return Err(Objection::new(sentence).hint(command("history", workload)));
     };
     let (target, revision) = (back.containers().clone(), Revision::of(&back));
@@ -84,8 +84,7 @@ pub fn proven(record: &Record, workload: &WorkloadRef) -> Result<Proven, Objecti
     Ok(Proven { values: target.clone(), target, revision, start: Some(Box::new(start)), ..proven })
 }
 
-/// What the pods of an undone run are back at, of the keys that it had changed and of those that earlier runs left there. `None`:
-/// they are not alike.
+/// The values that a rollback restored, for the keys that this run or earlier ones changed. `None` if the pods differ.
 fn before(run: &Run, record: &Record) -> Option<ContainerResources> {
     let baselines = run.baseline_blocks();
     let before = common(baselines.first()?, &run.started.target);
@@ -133,7 +132,7 @@ pub fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods:
     requests.into_iter().chain(scaling).collect()
 }
 
-/// `until`: somebody else brings the manifest.
+/// Why the workload cannot be adopted. `until` is set if another tool applies the manifest.
 pub fn of_workload(
     seen: &Scene,
     workload: &WorkloadRef,
@@ -149,9 +148,9 @@ pub fn of_workload(
         return Some(delivered(workload, delivery));
     }
     if let Some(field) = until.and_then(|_| seen.field_of_manifest()) {
-        let sentence = format!("the manifest of {workload} names {field}, and would let it go when it comes");
+        let sentence = format!("the manifest of {workload} sets {field}, so applying it would end the hold");
         return Some(
-            Objection::new(sentence).hint("take that field out of the manifest first; without it nothing changes"),
+            Objection::new(sentence).hint("remove that field from the manifest first; that alone replaces no pod"),
         );
     }
     match begin(seen, target, until) {
@@ -160,20 +159,20 @@ pub fn of_workload(
     }
 }
 
-/// What may let the workload go in the middle, and cannot be seen for sure.
+/// Warnings about tools that may release the workload early, where that cannot be checked.
 pub fn doubts(workload: &WorkloadView, manager: &str) -> Vec<String> {
     let reference = &workload.reference;
     let flux = (workload.delivery == Some(Delivery::Flux) && manager.starts_with("kubectl")).then(|| {
         format!(
-            "Flux takes back what the field manager {manager:?} writes to {reference}, and its pods are replaced: choose a \
-             --field-manager that does not begin with kubectl"
+            "Flux reverts what field manager {manager:?} writes to {reference}, which replaces its pods: choose a \
+             --field-manager that does not start with kubectl"
         )
     });
-    // Helm 3 leaves no trace of which fields its chart names.
+    // Helm 3 does not record which fields its chart sets.
     let helm = (workload.delivery == Some(Delivery::Helm) && reference.kind == WorkloadKind::DaemonSet).then(|| {
         format!(
-            "if the chart of {reference} names updateStrategy.type, Helm 3 lets it go, and its pods are replaced: take that \
-             field out of the chart first"
+            "if the chart of {reference} sets updateStrategy.type, Helm 3 ends the hold and the pods are replaced: remove \
+             that field from the chart first"
         )
     });
     flux.into_iter().chain(helm).collect()
@@ -182,12 +181,12 @@ pub fn doubts(workload: &WorkloadView, manager: &str) -> Vec<String> {
 fn delivered(workload: &WorkloadRef, delivery: Delivery) -> Objection {
     let (next, source) = (delivery.next(), delivery.source());
     let sentence = format!(
-        "{workload} is delivered by {delivery}: {next} would take the template back to what {source} says, and replace all pods"
+        "{workload} is managed by {delivery}: {next} would revert the template to the one in {source} and replace all pods"
     );
     Objection::new(sentence)
-        .hint(format!("put the proven values into {source} first: {}", command("commit", workload)))
+        .hint(format!("put the validated values into {source} first: {}", command("commit", workload)))
         .hint(format!(
-            "then have them delivered while the pods stay: {} -- {}",
+            "then apply them without replacing pods: {} -- {}",
             command("adopt", workload),
             delivery.command()
         ))

@@ -1,9 +1,8 @@
-//! New values in the template of a workload without one pod being replaced: the workload is held, the template gets the
-//! values, the pods are made to belong to it, the workload is let go.
+//! Adoption: writing validated values into a workload's pod template without replacing its pods.
 //!
-//! Each look at the cluster says what the next write is, from the beginning or after a crash: what was written before is
-//! seen, not remembered. Only what cannot be seen any more once the workload is held is recorded. Nothing here talks to
-//! a cluster.
+//! The workload is held (paused, partitioned or set to `OnDelete`), the template is patched, the pods are made to count
+//! as up to date, and the workload is released. Each next write is derived from the observed state, so resuming after a
+//! crash needs no special case. Only what the hold overwrites is recorded.
 
 pub mod argo;
 mod begin;
@@ -33,47 +32,47 @@ use serde_json::Value;
 use super::persist::{Block, Template};
 use super::workload::WorkloadKind;
 
-/// What is to become of a template, and of the workload around it. Recorded before the first write.
+/// The planned template change. Recorded before the first write.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Adoption {
-    /// The resource blocks that the template shall have, by container.
+    /// The desired resources, by container.
     pub want: BTreeMap<String, Block>,
-    /// What it had.
+    /// The previous resources.
     pub had: BTreeMap<String, Block>,
-    /// `spec.updateStrategy` as it was before the workload was held; a Deployment or a Rollout is only paused.
+    /// `spec.updateStrategy` before the hold. Null for a Deployment or Rollout, which is paused instead.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub strategy: Value,
-    /// All else that the template says, as a digest: a manifest that changes more is an ordinary rollout.
+    /// A digest of the rest of the template. A manifest that changes it causes a normal rollout.
     pub rest: String,
     /// The same digest by the controller's own rules, under which `securityContext: {}` differs from none. Absent in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exact_rest: Option<String>,
-    /// Somebody else brings the manifest, and is waited for until then.
+    /// Set if another tool applies the manifest: the deadline for that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
-    /// It takes an earlier one back.
+    /// Whether this undoes an earlier adoption.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undoes: bool,
 }
 
-/// How far a run is with the template of its workload.
+/// The state of a run's adoption.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Progress {
-    /// Nothing was written yet. `until`: somebody else brings the manifest, and is waited for until then.
+    /// Nothing has been written yet. `until` is the deadline for a manifest that another tool applies.
     Wanted {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Timestamp>,
     },
     /// The workload may be held.
     Begun(Adoption),
-    /// The run has ended, and nobody is held for it.
+    /// The run has ended and the workload is released.
     Over(Adoption),
 }
 
 impl Progress {
-    /// What is left of it when the run ends: nothing of one that was taken back.
+    /// The state to keep when the run ends. An undone adoption leaves none.
     pub fn over(self) -> Option<Self> {
         match self {
             Self::Begun(adoption) => (!adoption.undoes).then_some(Self::Over(adoption)),
@@ -83,7 +82,7 @@ impl Progress {
 }
 
 impl Adoption {
-    /// The way back from wherever it stands. A template that somebody else brings is left as it is.
+    /// The adoption that undoes this one from any point. A template that another tool applied is left as it is.
     #[must_use]
     pub fn back(self) -> Self {
         Self { want: self.had, had: self.want, undoes: true, ..self }
@@ -117,7 +116,7 @@ impl Adoption {
     }
 }
 
-/// Whether the template has these blocks, however the quantities are spelled.
+/// Whether the template has these resources, compared by value.
 fn has(template: &Template, blocks: &BTreeMap<String, Block>) -> bool {
     blocks.iter().all(|(name, block)| template.get(name).is_some_and(|now| now.is_same(block)))
 }

@@ -1,14 +1,13 @@
-//! The next write of an adoption, from what is seen.
+//! The next write of an adoption, derived from the observed state.
 //!
-//! | kind | first, in one write | then | at last |
+//! | kind | first, in one write | then | last |
 //! |---|---|---|---|
-//! | Deployment | paused, with the new template | the same blocks into its `ReplicaSet` | not paused |
-//! | Rollout | the same | the same, and the `ReplicaSet` goes that its controller has made meanwhile | not paused |
-//! | `StatefulSet` | a partition above every ordinal, with the new template | the new hash on every pod | its strategy |
-//! | `DaemonSet` | `OnDelete`, with the new template | the new hash on every pod | its strategy |
+//! | Deployment | pause and patch the template | patch its ReplicaSet | resume |
+//! | Rollout | the same | the same, delete the duplicate ReplicaSet and retire the old hash | resume |
+//! | StatefulSet | set a partition above every ordinal and patch the template | relabel the pods | restore the strategy |
+//! | DaemonSet | set `OnDelete` and patch the template | relabel the pods | restore the strategy |
 //!
-//! Who dies in between leaves a workload that is held and has the proven template: let go by anybody, it rolls out to the
-//! proven values.
+//! A crash in between leaves a held workload with the validated template. Released by hand, it rolls out to those values.
 
 use std::collections::BTreeMap;
 
@@ -20,28 +19,28 @@ use crate::core::persist::{Block, Template};
 use crate::core::pod::PodView;
 use crate::core::workload::WorkloadKind;
 
-/// The label that tells pods of one template from those of another, for `StatefulSets` and `DaemonSets`.
+/// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
 const REVISION_HASH: &str = "controller-revision-hash";
 
-pub(super) const LET_GO: &str = "somebody, or its manifest, let it go";
+pub(super) const LET_GO: &str = "it was released by a user or by its manifest";
 
-/// What follows from a look.
+/// The next step of an adoption.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Next {
-    /// In any order; then look again.
+    /// Independent writes; read the state again afterwards.
     Write(Vec<Write>),
     Wait(Awaited),
-    /// The template has the values, the pods belong to it, and the workload is free.
+    /// The template has the values, the pods are up to date, and the workload is released.
     Done,
-    /// The workload is free, and its controller replaces the pods as always: why.
+    /// The workload is released and a normal rollout replaces its pods, for this reason.
     Rolls(String),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Awaited {
-    /// The workload's own.
+    /// The workload's controller.
     Controller,
-    /// The manifest that somebody else brings.
+    /// The manifest that another tool applies.
     Delivery,
 }
 
@@ -55,7 +54,7 @@ pub enum Write {
         name: String,
         patch: Value,
     },
-    /// Without pods, and with the template that the current one has now: the controller would prefer the older of the two.
+    /// Deletes an empty ReplicaSet with the new template, which the controller would prefer to the edited one.
     ForgetReplicaSet {
         name: String,
         uid: String,
@@ -76,15 +75,15 @@ pub fn next(adoption: &Adoption, seen: &Scene) -> Next {
         return settle(adoption, seen, &template);
     }
     if !same_rest || !has(&template, &adoption.had) {
-        let what = if same_rest { "other values than the proven ones" } else { "more than the proven values" };
+        let what = if same_rest { "the resources to other values" } else { "more than the validated values" };
         return let_roll(adoption, seen, format!("its manifest changes {what}"));
     }
     match (adoption.until, seen.is_held()) {
-        // Whoever has brought it would bring it again.
+        // The tool that applied the template would apply it again, so it stays.
         (Some(_), _) if adoption.undoes => settle(adoption, seen, &template),
         (Some(_), true) => Next::Wait(Awaited::Delivery),
         (Some(_), false) if *seen.strategy() != adoption.strategy => {
-            Next::Rolls("somebody has changed how it replaces its pods".to_owned())
+            Next::Rolls("its update strategy was changed".to_owned())
         }
         (Some(_), false) => Next::Write(vec![patch(seen, vec![hold(seen)])]),
         (None, is_held) => {
@@ -133,7 +132,7 @@ pub(super) fn free(adoption: &Adoption, seen: &Scene) -> Next {
     }
 }
 
-/// The template is what it shall be: the pods become those of it.
+/// The template has the values: makes the controller count the pods as up to date.
 fn settle(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
     match seen.kind {
         WorkloadKind::Deployment => settle_sets(adoption, seen, template),
@@ -144,7 +143,7 @@ fn settle(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
     }
 }
 
-/// The Deployment's controller knows its pods by a `ReplicaSet` with the same template.
+/// The Deployment controller finds its ReplicaSet by comparing templates.
 fn settle_sets(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
     let touched = &adoption.want;
     let rest = &adoption.rest;
@@ -153,7 +152,7 @@ fn settle_sets(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
         return Next::Rolls(LET_GO.to_owned());
     }
     if seen.alive().count() > 1 || !current.differs_in_blocks_only(rest, touched) {
-        return let_roll(adoption, seen, "its pods are of another template".to_owned());
+        return let_roll(adoption, seen, "its pods belong to another template".to_owned());
     }
     let is_settled = current.is_of(template, rest, touched);
     if !seen.is_held() {
@@ -171,7 +170,7 @@ fn settle_sets(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
     if seen.is_taken_up() { free(adoption, seen) } else { Next::Wait(Awaited::Controller) }
 }
 
-/// Gives a `ReplicaSet` the blocks that the template has.
+/// Copies the template's resources to a ReplicaSet. `also` is one more operation for the same patch.
 pub(super) fn bring(
     set: &ReplicaSet,
     template: &Template,
@@ -193,7 +192,7 @@ pub(super) fn forget(set: &ReplicaSet) -> Write {
     Write::ForgetReplicaSet { name: text("name"), uid: text("uid"), version: text("resourceVersion") }
 }
 
-/// The other controllers know their pods by a label.
+/// The StatefulSet and DaemonSet controllers go by each pod's revision label.
 fn settle_pods(adoption: &Adoption, seen: &Scene) -> Next {
     let Some(newest) = seen.newest.as_ref().filter(|_| seen.is_observed()) else {
         return Next::Wait(Awaited::Controller);
@@ -204,7 +203,7 @@ fn settle_pods(adoption: &Adoption, seen: &Scene) -> Next {
         }
         return Next::Write(seen.outdated().map(|pod| relabel(pod, newest)).collect());
     }
-    // Until then a pod that is made anew is of the old revision, and would be replaced later.
+    // Until `currentRevision` advances, a recreated pod gets the old revision and is replaced later.
     let status = &seen.workload["status"];
     let follows = seen.kind == WorkloadKind::StatefulSet && seen.strategy()["type"] != "OnDelete";
     let is_behind = follows && status["currentRevision"] != status["updateRevision"] && seen.is_complete();
@@ -237,7 +236,7 @@ fn hold(seen: &Scene) -> Value {
     json!({"op": "add", "path": "/spec/updateStrategy", "value": value})
 }
 
-/// Puts whole resource blocks into a template.
+/// JSON patch operations that replace the containers' `resources`.
 fn blocks<'a>(template: &'a Template, want: &'a BTreeMap<String, Block>) -> impl Iterator<Item = Value> + 'a {
     template.containers.iter().filter_map(|one| {
         let list = if one.init { "initContainers" } else { "containers" };
@@ -250,7 +249,7 @@ fn patch(seen: &Scene, operations: Vec<Value>) -> Write {
     Write::Workload(guarded(seen.version(), operations))
 }
 
-/// For the object as it was seen and no other: the API server answers 409 where it has changed since.
+/// Adds a `resourceVersion` precondition: the API server returns 409 if the object has changed.
 pub(super) fn guarded(version: &Value, operations: Vec<Value>) -> Value {
     let guard = json!({"op": "add", "path": "/metadata/resourceVersion", "value": version});
     Value::Array([vec![guard], operations].concat())

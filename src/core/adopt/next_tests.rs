@@ -1,5 +1,5 @@
-//! Each look has one next write. What the controllers do in between is told by hand here; the sandbox and real clusters play
-//! it whole (`tests/it/contract/templates.rs`, `tests/it/e2e/adopt.rs`).
+//! The next write for each state, with the controllers' reactions set by hand. `tests/it/contract/templates.rs` and
+//! `tests/it/e2e/adopt.rs` cover the controllers themselves.
 
 use jiff::Timestamp;
 use serde_json::json;
@@ -49,7 +49,7 @@ fn adoption(seen: &Scene) -> Adoption {
     }
 }
 
-/// The paths and values that a patch writes, without its guard.
+/// The paths and values that a patch writes, without its preconditions.
 fn operations(write: &Write) -> Vec<(String, Value)> {
     let (Write::Workload(patch) | Write::ReplicaSet { patch, .. } | Write::Pod { patch, .. }) = write else {
         return Vec::new();
@@ -65,7 +65,7 @@ fn written(next: Next) -> Vec<(String, Value)> {
 }
 
 #[test]
-fn a_deployment_is_paused_with_its_new_template_then_its_replica_set_gets_it() {
+fn a_deployment_is_paused_and_patched_before_its_replica_set() {
     let mut seen = deployment(OLD);
     let adoption = adoption(&seen);
     let block = json!({"requests": {"cpu": NEW}});
@@ -78,14 +78,14 @@ fn a_deployment_is_paused_with_its_new_template_then_its_replica_set_gets_it() {
     seen.workload["spec"]["paused"] = true.into();
     seen.workload["spec"]["template"] = template(NEW, "web:1");
     seen.workload["status"]["updatedReplicas"] = 0.into();
-    // An older one that had the values once would be preferred by the controller.
+    // The controller would prefer an older ReplicaSet with the same template.
     seen.sets.push(replica_set("web-0", NEW, 0));
     let Next::Write(writes) = next(&adoption, &seen) else { panic!("nothing to write") };
     let forgotten = Write::ForgetReplicaSet { name: "web-0".into(), uid: "web-0".into(), version: "5".into() };
     assert_eq!(writes[0], forgotten);
     assert_eq!(operations(&writes[1]), [(path, block)]);
     seen.sets = vec![replica_set("web-1", NEW, 3)];
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller), "let go now, it would replace every pod");
+    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller), "resuming now would replace every pod");
     seen.workload["status"]["updatedReplicas"] = 3.into();
     assert_eq!(written(next(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)]);
     seen.workload["spec"]["paused"] = Value::Null;
@@ -93,7 +93,7 @@ fn a_deployment_is_paused_with_its_new_template_then_its_replica_set_gets_it() {
 }
 
 #[test]
-fn a_manifest_that_changes_more_is_let_through() {
+fn a_manifest_that_changes_more_is_a_normal_rollout() {
     let mut seen = deployment(OLD);
     let adoption = Adoption { until: Some(Timestamp::MAX), ..adoption(&seen) };
     assert_eq!(written(next(&adoption, &seen)), [("/spec/paused".to_owned(), true.into())]);
@@ -109,7 +109,7 @@ fn a_manifest_that_changes_more_is_let_through() {
 }
 
 #[test]
-fn a_value_that_is_spelled_otherwise_is_the_same() {
+fn quantities_are_compared_by_value() {
     let mut seen = deployment(OLD);
     let adoption = adoption(&seen);
     seen.workload["spec"]["template"] = template("0.03", "web:1");
@@ -138,7 +138,7 @@ fn set(kind: WorkloadKind, strategy: Value) -> Scene {
     json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}),
     json!({"type": "OnDelete"})
 )]
-fn pods_of_a_set_are_named_after_the_new_template(#[case] kind: WorkloadKind, #[case] was: Value, #[case] held: Value) {
+fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] was: Value, #[case] held: Value) {
     let mut seen = set(kind, was.clone());
     let adoption = adoption(&seen);
     let strategy = "/spec/updateStrategy".to_owned();

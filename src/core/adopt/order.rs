@@ -1,4 +1,4 @@
-//! What a run asks for, and what came of it.
+//! The requests that a run sends to the engine during an adoption, and their results.
 
 use jiff::Timestamp;
 
@@ -6,42 +6,42 @@ use super::Adoption;
 use crate::core::resources::ContainerResources;
 use crate::core::workload::WorkloadRef;
 
-/// One task on the template of a workload.
+/// One operation on a workload's template.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Order {
     pub workload: WorkloadRef,
     pub uid: String,
     pub task: Task,
-    /// What was proven.
+    /// The validated values.
     pub values: ContainerResources,
 }
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Task {
-    /// Say what would be done; only reads. `until`: somebody else brings the manifest.
+    /// Plan the adoption. `until` is the deadline for a manifest that another tool applies.
     Begin { until: Option<Timestamp> },
-    /// The same, to take an earlier one back.
+    /// Plan to undo a finished adoption.
     Undo(Adoption),
-    /// Do it. It has been recorded.
+    /// Carry out a recorded plan.
     Perform(Adoption),
 }
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Answer {
-    /// To be recorded, and then performed.
+    /// The plan, to be recorded and then carried out.
     Begun(Box<Adoption>),
-    /// The template has no value that could be taken back.
+    /// The template has no values to undo.
     Nothing,
-    /// The template is as it was wanted, and no pod was replaced for it.
+    /// The template has the desired values, and no pod was replaced.
     Done,
-    /// Nobody holds the workload, and its controller replaces the pods as always. `has`: the template has the values.
+    /// The workload is released and a normal rollout replaces its pods. `has`: the template has the values.
     Rolls { why: String, has: bool },
     /// An undo could not finish, so the workload was released as it is. `has`: the template has the old values.
     Released { why: String, has: bool },
-    /// It cannot begin, and nothing was changed.
+    /// Refused before any change.
     Refused(String),
-    /// It cannot go on, and the workload may be held.
+    /// Cannot continue; the workload may still be held.
     Stuck(String),
-    /// The manifest did not come in time, or is not waited for any more.
+    /// The manifest was not applied before the deadline or a cancellation.
     NotDelivered,
 }

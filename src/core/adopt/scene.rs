@@ -1,4 +1,4 @@
-//! What is seen of a workload that is to be held: its template, how it replaces its pods, and where these came from.
+//! The observed state of a workload during an adoption: its template, update strategy, ReplicaSets and pods.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,30 +12,30 @@ use crate::core::persist::{Block, Template};
 use crate::core::pod::PodView;
 use crate::core::workload::WorkloadKind;
 
-/// Above every ordinal that a pod can have.
+/// A partition above every possible ordinal.
 pub(super) const NO_ORDINAL: i64 = i32::MAX as i64;
 
-/// Where `kubectl apply` keeps the manifest that it was given.
+/// The annotation in which client-side apply stores the manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The label that its controller gives to a ReplicaSet's template.
+/// The label that the Deployment controller adds to a ReplicaSet's template.
 const HASH: &str = "pod-template-hash";
 
-/// A workload with everything that decides whether a pod is replaced.
+/// A workload and everything that determines whether its pods are replaced.
 #[derive(Clone, Debug)]
 pub struct Scene {
     pub kind: WorkloadKind,
-    /// As the API server writes it.
+    /// The object as the API server returns it.
     pub workload: Value,
-    /// Of a Deployment or a Rollout.
+    /// Empty unless the workload is a Deployment or a Rollout.
     pub sets: Vec<ReplicaSet>,
-    /// The hash of the newest template, as pods of a StatefulSet or DaemonSet have it in their label.
+    /// The `controller-revision-hash` of the current template of a StatefulSet or DaemonSet.
     pub newest: Option<String>,
-    /// The pods of the workload that are not ending.
+    /// The pods of a StatefulSet or DaemonSet that are not terminating.
     pub pods: Vec<PodView>,
 }
 
-/// A ReplicaSet of a Deployment.
+/// A ReplicaSet of a Deployment or a Rollout.
 #[derive(Clone, Debug)]
 pub struct ReplicaSet(pub Value);
 
@@ -44,7 +44,6 @@ impl Scene {
         self.workload["metadata"]["uid"].as_str().unwrap_or_default()
     }
 
-    /// Counts the changes of what the workload asks for.
     pub fn generation(&self) -> Option<i64> {
         self.workload["metadata"]["generation"].as_i64()
     }
@@ -53,15 +52,15 @@ impl Scene {
         &self.workload["metadata"]["resourceVersion"]
     }
 
-    /// Whether the controller has looked at the workload as it is.
+    /// Whether the controller has observed the current generation.
     pub(super) fn is_observed(&self) -> bool {
         let status = &self.workload["status"];
         let seen = status["observedGeneration"].as_i64().or_else(|| argo::observed(status));
         seen.is_some() && seen >= self.workload["metadata"]["generation"].as_i64()
     }
 
-    /// Whether the controller takes every pod for one of the present template. It looks at a copy of the cluster that may be
-    /// older than ours: let go before, the workload would replace its pods.
+    /// Whether the controller counts every pod as updated. Its cache may lag, so an earlier release would replace the
+    /// pods.
     pub(super) fn is_taken_up(&self) -> bool {
         let number = |field: &str| self.workload["status"][field].as_i64().unwrap_or(0);
         let (updated, all) = match self.kind {
@@ -90,7 +89,7 @@ impl Scene {
         &self.workload["spec"]["updateStrategy"]
     }
 
-    /// Whether no pod is replaced, whatever the template says.
+    /// Whether a template change would replace no pod.
     pub fn is_held(&self) -> bool {
         match self.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => self.workload["spec"]["paused"] == true,
@@ -103,7 +102,7 @@ impl Scene {
         }
     }
 
-    /// Whether it is held for this adoption: a strategy that keeps pods may be the user's own.
+    /// Whether this adoption holds the workload. `OnDelete` may be the user's own strategy.
     pub(super) fn is_held_for(&self, adoption: &Adoption) -> bool {
         let partition = |strategy: &Value| strategy["rollingUpdate"]["partition"].as_i64();
         match self.kind {
@@ -114,7 +113,7 @@ impl Scene {
         }
     }
 
-    /// The strategy without what holds the workload. What else has changed in it since is somebody's will.
+    /// The current strategy without the hold. Other changes made to it in the meantime are kept.
     pub(super) fn freed(&self, adoption: &Adoption) -> Value {
         let (mut strategy, before) = (self.strategy().clone(), &adoption.strategy);
         if self.kind == WorkloadKind::DaemonSet {
@@ -128,7 +127,8 @@ impl Scene {
         without_nothing(strategy)
     }
 
-    /// The field by which the workload is held, where its manifest names it, too: whoever brings that takes it back.
+    /// The field that holds the workload, if its manifest sets it too. Applying that manifest would release the
+    /// workload.
     pub fn field_of_manifest(&self) -> Option<&'static str> {
         let field = match self.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => "spec.paused",
@@ -153,17 +153,17 @@ impl Scene {
         rest(&self.workload["spec"]["template"], touched)
     }
 
-    /// ReplicaSets that have pods, or shall have some.
+    /// ReplicaSets with desired or existing pods.
     pub(super) fn alive(&self) -> impl Iterator<Item = &ReplicaSet> {
         self.sets.iter().filter(|set| set.has_pods())
     }
 
-    /// The one that a template with these pods would be known by: the one that has them, else the newest.
+    /// The ReplicaSet that has the pods, or else the newest one.
     pub(super) fn current(&self) -> Option<&ReplicaSet> {
         self.alive().next().or_else(|| self.sets.iter().max_by_key(|set| set.revision()))
     }
 
-    /// Pods that their controller takes for those of an older template.
+    /// Pods that are labeled with an older revision.
     pub(super) fn outdated(&self) -> impl Iterator<Item = &PodView> {
         self.pods.iter().filter(|pod| pod.template_hash.as_deref() != self.newest.as_deref())
     }
@@ -187,7 +187,7 @@ impl ReplicaSet {
         text.and_then(|text| text.parse().ok()).unwrap_or_default()
     }
 
-    /// Whether it has this template: then the Deployment's controller takes it for the current one.
+    /// Whether it has this template, which makes it the Deployment's current ReplicaSet.
     pub(super) fn is_of(&self, template: &Template, rest_of_it: &str, touched: &BTreeMap<String, Block>) -> bool {
         self.differs_in_blocks_only(rest_of_it, touched) && self.has_blocks_of(template, touched)
     }
@@ -206,7 +206,7 @@ impl ReplicaSet {
     }
 }
 
-/// Whether an object has this field. `prefix`: of each of its keys.
+/// Whether `object` has the dotted path `field`, with `prefix` before each key.
 fn has(object: &Value, field: &str, prefix: &str) -> bool {
     let found = field.split('.').try_fold(object, |object, key| object.get(format!("{prefix}{key}")));
     found.is_some_and(|value| !value.is_null())
@@ -252,7 +252,7 @@ fn digest(mut value: Value) -> String {
     })
 }
 
-/// What is null or empty says as little as what is absent; the API server writes either.
+/// Removes null and empty fields.
 fn without_nothing(value: Value) -> Value {
     let says = |value: &Value| match value {
         Value::Null => false,
@@ -263,7 +263,7 @@ fn without_nothing(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
             let fields = fields.into_iter().map(|(key, value)| (key, without_nothing(value)));
-            // In the same order, whatever the server's.
+            // Sorted, so that the digest does not depend on the server's key order.
             let fields = fields.filter(|(_, value)| says(value)).collect::<BTreeMap<_, _>>();
             Value::Object(fields.into_iter().collect())
         }

@@ -1,5 +1,5 @@
-//! What a run does with the template of its workload: `--persist=adopt` puts the proven values there, a rollback or an abort
-//! takes them out again. One task is asked for at a time; what it would write is recorded first.
+//! A run's adoption stage: `--persist=adopt` writes the validated values into the template, and a rollback or abort
+//! removes them. One task is in flight at a time, and its plan is recorded before any write.
 
 use super::choose;
 use super::event::{Event, Level, PodState};
@@ -17,29 +17,29 @@ use crate::core::time::Steady;
 use crate::core::workload::WorkloadRef;
 use crate::core::{health, resize};
 
-/// What this process knows of an adoption beyond the record.
+/// Adoption state that is kept in memory only.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Adopting {
-    /// The values do not get into the template, which becomes what it was.
+    /// The adoption has failed, and the template is being restored.
     pub gives_up: bool,
-    /// Why the process was to stop meanwhile. It ends with that, once nobody is held any more.
+    /// A stop that is deferred until the workload is released.
     pub stop: Option<Stop>,
-    /// Since when the template has the values.
+    /// When the template got the values.
     since: Option<Steady>,
     /// The pods that are resized before the workload is held, and since when.
     resizing: Option<(Steady, Vec<PodUid>)>,
-    /// Pods were born meanwhile, and do not have the values.
+    /// Some pods were created during the adoption and lack the values.
     pub lacks: bool,
-    /// What the template should have again, and has not.
+    /// The old values, if the template could not be restored to them.
     pub stays: ContainerResources,
     /// The template has its old values again.
     pub is_back: bool,
-    /// What the template has by now of the touched containers.
+    /// The resources that this process has written to the template.
     pub written: ContainerResources,
 }
 
 impl Rollout {
-    /// Every step has passed: the template gets the values.
+    /// Advances the adoption after the last step. Returns whether the state changed.
     pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
         if let WorkloadSighting::Gone(_) = observation.workload {
             self.end(Ending::ValidatedWithoutPersistence, observation.now, out);
@@ -69,7 +69,7 @@ impl Rollout {
             Answer::Stuck(message) => return self.give_up(&message, out),
             Answer::NotDelivered => {
                 self.adopting.stop.get_or_insert(Stop::TimedOut);
-                return self.give_up("no manifest with the values of the pods came", out);
+                return self.give_up("no manifest with these values was applied", out);
             }
             Answer::Refused(message) => {
                 out.events.push(unkept(&message));
@@ -150,8 +150,7 @@ impl Rollout {
         }
     }
 
-    /// Pods that were born while the workload was held came from its old template. They get the values, too; who does not have
-    /// them in the end is named.
+    /// Resizes the pods that the old template created during the hold, and warns about any that still lack the values.
     fn give_to_born(&mut self, since: Steady, observation: &Observation<'_>, out: &mut Out) -> bool {
         self.select_outdated_pods(observation, out);
         let timeout = self.run.started.policy.resize_timeout;
@@ -160,7 +159,8 @@ impl Rollout {
         }
         let name = |uid| observation.pods.get(uid).map(|view| view.name.clone());
         let lacking = self.pods.iter().filter(|(_, pod)| lacks(pod)).filter_map(|(uid, _)| name(uid));
-        let told = lacking.map(|pod| warning(format!("pod {pod} was born meanwhile and does not have the values")));
+        let told = lacking
+            .map(|pod| warning(format!("pod {pod} was created during the adoption and does not have the values")));
         let before = out.events.len();
         out.events.extend(told);
         self.adopting.lacks = out.events.len() > before;
@@ -174,8 +174,8 @@ impl Rollout {
         true
     }
 
-    /// The template has to be what it was before pods are: those that are born meanwhile would have the values again. `None`:
-    /// it is.
+    /// Restores the template before the pods, so that new pods do not get the values again. Returns whether the state
+    /// changed, or `None` once the template is restored.
     pub(super) fn take_template_back(&mut self, observation: &Observation<'_>, out: &mut Out) -> Option<bool> {
         let (Progress::Begun(adoption) | Progress::Over(adoption)) = self.run.adoption.clone()? else {
             self.record(out, Entry::TemplateRestored, observation.now);
@@ -193,12 +193,12 @@ impl Rollout {
                 self.record(out, Entry::TemplateRestored, observation.now);
                 let workload = &self.workload;
                 let message = if adoption.until.is_some() {
-                    format!("nobody holds {workload} any more")
+                    format!("{workload} is released")
                 } else {
                     self.adopting.is_back = true;
                     format!(
-                        "the template of {workload} is back at its old values. A manifest with the new ones would bring them \
-                         again, and replace the pods: revert it before it is delivered"
+                        "the template of {workload} is back at its old values. Applying a manifest with the new ones would \
+                         replace the pods: revert it first"
                     )
                 };
                 out.events.push(Event::Notice { level: Level::Info, message });
@@ -221,7 +221,7 @@ impl Rollout {
             }
             Answer::Refused(message) => {
                 self.record(out, Entry::TemplateRestored, observation.now);
-                out.events.push(warning(format!("the template stays as it is: {message}")));
+                out.events.push(warning(format!("the template is unchanged: {message}")));
                 if observation.workload.delivery().is_none() {
                     self.adopting.stays = adoption.had.iter().map(|(name, had)| (name.clone(), had.values())).collect();
                 }
@@ -239,7 +239,7 @@ impl Rollout {
         }
     }
 
-    /// The answer to the task that is next. `None`: it was only asked for, or is being done.
+    /// Requests the next task, and returns its result once there is one.
     fn answer(&mut self, backs: bool, observation: &Observation<'_>, out: &mut Out) -> Option<Answer> {
         if let Some(answer) = out.adopted.take() {
             self.work = Work::On;
@@ -273,7 +273,7 @@ impl Rollout {
         }
     }
 
-    /// Pods that were born from the template with the values go back like those of the run. `adoption`: what took them out.
+    /// Adds the pods that the adopted template created to the rollback. `adoption` is the undo.
     fn take_born(&mut self, adoption: &Adoption, observation: &Observation<'_>, out: &mut Out) {
         let is_undone = matches!(&self.run.stage, Stage::RollingBack { keeps: false, .. });
         let WorkloadSighting::Present(workload) = observation.workload else { return };
@@ -323,7 +323,7 @@ fn lacks(pod: &Pod) -> bool {
     !is_reported && (pod.seen.asks != Asks::Target || is_coming(pod) || has_failed)
 }
 
-/// What the pod would have had without the adoption that `back` takes out.
+/// The values that the pod would have without the adoption that `back` undoes.
 fn before(pod: &PodView, back: &Adoption) -> ContainerResources {
     let mut before = pod.desired_of(back.want.keys());
     for (name, block) in &mut before {
@@ -337,7 +337,7 @@ fn before(pod: &PodView, back: &Adoption) -> ContainerResources {
 }
 
 fn rolls(why: &str) -> Event {
-    warning(format!("{why}: this is an ordinary rollout, which replaces the pods"))
+    warning(format!("{why}: a normal rollout replaces the pods"))
 }
 
 fn released(workload: &WorkloadRef, why: &str) -> Event {

@@ -1,4 +1,4 @@
-//! A Rollout of Argo Rollouts on the embedded cluster: resized and adopted as a Deployment, left alone in a canary.
+//! Argo Rollouts in the sandbox: resize, adoption, and refusals.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// The CPU that each pod asks for, by UID.
+/// Each pod's CPU request, by UID.
 fn pods(cluster: &Cluster) -> BTreeMap<String, String> {
     let cpu = |pod: &Value| text(&pod["spec"]["containers"][0]["resources"]["requests"]["cpu"]);
     let view = cluster.sandbox.view();
@@ -36,11 +36,11 @@ fn run(desk: &Desk, args: &[&str]) -> Ended {
 const QUICK: [&str; 5] = ["rollout", "--yes", "--steps=1,100%", "--pause=0s", "--min-ready=0s"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_is_resized_adopted_and_taken_back() {
+async fn a_rollout_is_resized_adopted_and_rolled_back() {
     let desk = Desk::new();
     let cluster = cluster(&desk).await;
     let before = pods(&cluster);
-    let stands = |cpu: &str| {
+    let assert_settled = |cpu: &str| {
         let view = cluster.sandbox.view();
         let web = view.get("rollouts", "shop", "web").unwrap();
         let template = &web["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"];
@@ -53,14 +53,14 @@ async fn it_is_resized_adopted_and_taken_back() {
     assert_eq!(ran.code, Some(0), "{}{}", ran.stdout, ran.stderr);
     let result = ran.stdout.lines().last().and_then(|line| serde_json::from_str::<Value>(line).ok()).unwrap();
     assert_eq!((&result["workload"]["kind"], &result["outcome"]), (&json!("Rollout"), &json!("Persisted")));
-    stands("150m");
+    assert_settled("150m");
     let undone = run(&desk, &["rollback", "--yes"]);
     assert_eq!(undone.code, Some(0), "{}{}", undone.stdout, undone.stderr);
-    stands("100m");
+    assert_settled("100m");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_the_middle_of_a_canary_it_is_left_alone() {
+async fn a_run_is_refused_during_an_update() {
     let desk = Desk::new();
     let cluster = cluster(&desk).await;
     let body = json!({"spec": {"template": {"metadata": {"annotations": {"news": "yes"}}}}});
@@ -73,7 +73,7 @@ async fn in_the_middle_of_a_canary_it_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_for_it_says_what_is() {
+async fn unsupported_options_name_the_alternative() {
     let desk = Desk::new();
     let cluster = cluster(&desk).await;
     let set = "--set=app=requests.cpu=150m";

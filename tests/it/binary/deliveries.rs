@@ -1,12 +1,12 @@
-//! `adopt … -- COMMAND`, where the command brings something else, or kapr alone is told to stop.
+//! `adopt … -- COMMAND`: unexpected values, signals, and pods that were created since the run.
 
 use std::process::{Child, Command};
 use std::time::Duration;
 
 use super::process::{Cluster, Desk, Ended};
 
-/// Says that it runs, and ends when it is told to.
-const BRINGS: &str = "touch runs; while [ ! -e go ]; do sleep 0.05; done";
+/// Creates the file `runs`, then waits for the file `go`.
+const DEPLOY: &str = "touch runs; while [ ! -e go ]; do sleep 0.05; done";
 const QUICK: [&str; 4] = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
 
 struct Delivery<'a> {
@@ -16,9 +16,9 @@ struct Delivery<'a> {
 }
 
 impl<'a> Delivery<'a> {
-    /// `adopt` is at the point where its command runs.
+    /// Starts `adopt` and waits until its command runs.
     async fn begin(desk: &'a Desk, cluster: &'a Cluster) -> Self {
-        let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", BRINGS];
+        let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
         let adopts = desk.command(&args).spawn().unwrap();
         let runs = async {
             while !desk.dir.path().join("runs").exists() {
@@ -29,7 +29,7 @@ impl<'a> Delivery<'a> {
         Self { desk, cluster, adopts }
     }
 
-    /// The template gets this value, and the command ends.
+    /// Patches the template to this value and lets the command end.
     async fn end(self, cpu: &str) -> Ended {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         let place = "/spec/template/spec/containers/0/resources/requests/cpu";
@@ -45,9 +45,9 @@ fn uids(cluster: &Cluster) -> Vec<String> {
     view.list("pods", "shop").iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
 }
 
-/// A revert that was forgotten: the template has what the pods have, and git has something else.
+/// A forgotten revert: the template matches the pods, but git has other values.
 #[tokio::test(flavor = "multi_thread")]
-async fn other_values_for_a_workload_that_nobody_holds_are_told() {
+async fn other_values_for_a_workload_that_is_not_held_are_reported() {
     let desk = Desk::new();
     let cluster = Cluster::start(&desk).await;
     let set = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--persist=adopt"];
@@ -55,7 +55,7 @@ async fn other_values_for_a_workload_that_nobody_holds_are_told() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let ended = Delivery::begin(&desk, &cluster).await.end("170m").await;
     assert_eq!(ended.code, Some(8), "{ended:?}");
-    let told = "has brought deployment/web other values than its pods have (app: requests.cpu 150m → 170m)";
+    let told = "changed the resources of deployment/web (app: requests.cpu 150m → 170m)";
     assert!(ended.stderr.contains(told), "{ended:?}");
 }
 

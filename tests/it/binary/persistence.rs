@@ -75,7 +75,7 @@ async fn a_field_manager_that_flux_reverts_gets_a_warning() {
     let ran = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &quick[..]].concat());
     assert_eq!(ran.code, Some(0), "{ran:?}");
 
-    let warning = "Warning: Flux takes back what the field manager \"kubectl-mine\" writes to deployment/web";
+    let warning = "Warning: Flux reverts what field manager \"kubectl-mine\" writes to deployment/web";
     for (manager, is_warned) in [("kubectl-mine", true), ("kubectl-kapr", false), ("mine", false)] {
         let args = ["adopt", "deploy/web", "--yes", "--hold-timeout=1s", "--field-manager", manager, "--", "true"];
         let ended = run(&args);

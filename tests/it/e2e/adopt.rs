@@ -1,5 +1,4 @@
-//! Proven values get into the template of a real workload, and its pods live on: the same UIDs, no restart, no new
-//! `ReplicaSet`.
+//! Adoption on a real cluster: the same pod UIDs, no restart and no new ReplicaSet.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -11,8 +10,8 @@ use super::{Place, wait_for};
 const SET: &str = "app=requests.cpu=25m";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
-/// UIDs with their restarts.
-fn lives(place: &Place) -> Vec<(String, u64)> {
+/// Pod UIDs and restart counts.
+fn restarts_by_uid(place: &Place) -> Vec<(String, u64)> {
     place.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
 
@@ -26,14 +25,14 @@ fn changed(manifest: &Value, cpu: &str, image: &str) -> Value {
 
 struct Workload<'a> {
     place: &'a Place,
-    /// `deployment/web`.
+    /// Such as `deployment/web`.
     name: String,
 }
 
 impl Workload<'_> {
-    /// The template has this value, nobody is held, and kubectl is content.
+    /// The template has this value, the workload is released, and `kubectl rollout status` succeeds.
     #[track_caller]
-    fn assert_stands(&self, cpu: &str) {
+    fn assert_settled(&self, cpu: &str) {
         let seen = self.place.get(&[&self.name]);
         let spec = &seen["spec"];
         assert_eq!(spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], cpu);
@@ -50,7 +49,7 @@ impl Workload<'_> {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_template_is_adopted_and_taken_back(
+fn a_template_is_adopted_and_rolled_back(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38, V1_37, V1_34)] version: Version,
 ) {
@@ -59,37 +58,37 @@ fn a_template_is_adopted_and_taken_back(
     let manifest = workload(kind, "web", pods, vec![container("app")]);
     place.start(&manifest, pods);
     let web = Workload { place: &place, name: format!("{}/web", kind.to_lowercase()) };
-    let before = lives(&place);
+    let before = restarts_by_uid(&place);
 
     place.rollout(&web.name, SET, &AT_ONCE).expect(0);
     let ran = place.spawn(&["adopt", &web.name, "--yes", "-o=json"]).end().expect(0);
     assert_eq!(ran.result()["outcome"], "Persisted");
-    web.assert_stands("25m");
-    // The manifest gets the value, too: for the cluster nothing is new.
+    web.assert_settled("25m");
+    // Applying a manifest with the same value changes nothing.
     place.apply(&changed(&manifest, "25m", "kapr.test/busybox:1"));
-    web.assert_stands("25m");
-    assert_eq!(lives(&place), before);
+    web.assert_settled("25m");
+    assert_eq!(restarts_by_uid(&place), before);
     place.assert_all_at("web", "requests.cpu", "25m");
 
     let ran = place.spawn(&["rollback", &web.name, "--yes", "-o=json"]).end().expect(0);
     assert_eq!(ran.result()["outcome"], "RolledBack");
-    web.assert_stands(CPU);
-    assert_eq!(lives(&place), before);
+    web.assert_settled(CPU);
+    assert_eq!(restarts_by_uid(&place), before);
     place.assert_all_at("web", "requests.cpu", CPU);
     assert!(web.sets() <= 1);
 
-    // In one go, and from then on everything is as always.
+    // With --persist=adopt. Later pod replacements and rollouts work normally.
     place.rollout(&web.name, SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
-    assert_eq!(lives(&place), before);
+    assert_eq!(restarts_by_uid(&place), before);
     let gone = place.pods("web").remove(0);
     place.kubectl(&["delete", "pod", &gone.name, "--wait=false"]);
     wait_for("its end", || place.pods("web").iter().all(|pod| pod.uid != gone.uid).then_some(()));
     place.ready_pods("web", pods);
     place.assert_all_at("web", "requests.cpu", "25m");
     place.kubectl(&["set", "image", &web.name, "app=kapr.test/busybox:2"]);
-    web.assert_stands("25m");
+    web.assert_settled("25m");
     place.kubectl(&["rollout", "undo", &web.name]);
-    web.assert_stands("25m");
+    web.assert_settled("25m");
     let pods = place.ready_pods("web", pods);
     assert!(pods.iter().all(|pod| pod.json["spec"]["containers"][0]["image"] == "kapr.test/busybox:1"));
     place.assert_all_at("web", "requests.cpu", "25m");
@@ -114,31 +113,31 @@ fn a_later_apply_may_change_the_strategy(
     place.send(&["apply", "--server-side"], &manifest);
 }
 
-/// The Deployment's controller prefers the oldest `ReplicaSet` whose template fits.
+/// The Deployment controller prefers the oldest ReplicaSet with a matching template.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_template_that_there_was_before_replaces_no_pod(#[values(V1_38, V1_37, V1_34)] version: Version) {
+fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38, V1_37, V1_34)] version: Version) {
     let place = Place::open(version, "twin");
     let manifest = deployment("web", 2);
     place.start(&changed(&manifest, "25m", "kapr.test/busybox:1"), 2);
     place.apply(&manifest);
     place.rolled_out("deployment/web");
     place.ready_pods("web", 2);
-    let before = lives(&place);
+    let before = restarts_by_uid(&place);
     place.rollout("web", SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
     let web = Workload { place: &place, name: "deployment/web".to_owned() };
-    web.assert_stands("25m");
-    assert_eq!((lives(&place), web.sets()), (before, 1));
+    web.assert_settled("25m");
+    assert_eq!((restarts_by_uid(&place), web.sets()), (before, 1));
 }
 
-/// An autoscaler scales while the workload is held, and what was born from the old template gets the values, too.
+/// Pods that the old template creates during the hold are resized too.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn held_until_the_manifest_comes_and_scaled_meanwhile(#[values(V1_38, V1_37, V1_34)] version: Version) {
+fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_37, V1_34)] version: Version) {
     let place = Place::open(version, "held");
     let manifest = deployment("web", 2);
     place.start(&manifest, 2);
-    let before = lives(&place);
+    let before = restarts_by_uid(&place);
     place.rollout("web", SET, &AT_ONCE).expect(0);
     let mut held = place.spawn(&["adopt", "deployment/web", "--hold", "--yes", "-o=json"]);
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
@@ -149,16 +148,16 @@ fn held_until_the_manifest_comes_and_scaled_meanwhile(#[values(V1_38, V1_37, V1_
     place.send(&["apply", "--server-side", "--force-conflicts"], &delivered);
     assert_eq!(held.end().expect(0).result()["outcome"], "Persisted");
     let web = Workload { place: &place, name: "deployment/web".to_owned() };
-    web.assert_stands("25m");
+    web.assert_settled("25m");
     assert_eq!(web.sets(), 1);
-    let after = lives(&place);
+    let after = restarts_by_uid(&place);
     assert!(after.len() == 3 && before.iter().all(|life| after.contains(life)), "{before:?} {after:?}");
     place.assert_all_at("web", "requests.cpu", "25m");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn what_is_held_is_let_go_on_every_way_out(#[values(V1_37)] version: Version) {
+fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     let place = Place::open(version, "letgo");
     let manifest = deployment("web", 2);
     place.start(&manifest, 2);
@@ -166,29 +165,29 @@ fn what_is_held_is_let_go_on_every_way_out(#[values(V1_37)] version: Version) {
     let web = Workload { place: &place, name: "deployment/web".to_owned() };
     let adopt = |more: &[&str]| place.spawn(&[&["adopt", "deployment/web", "--yes", "-o=json"], more].concat());
     adopt(&["--hold", "--hold-timeout=2s"]).end().expect(5);
-    web.assert_stands(CPU);
+    web.assert_settled(CPU);
     let failed = adopt(&["--", "false"]).end().expect(1);
     assert!(failed.stderr.contains("false failed: exit status: 1"), "{failed:?}");
-    web.assert_stands(CPU);
+    web.assert_settled(CPU);
     let mut held = adopt(&["--hold"]);
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
     held.signal("INT");
     held.end().expect(130);
-    web.assert_stands(CPU);
+    web.assert_settled(CPU);
     place.assert_all_at("web", "requests.cpu", "25m");
 
-    // What comes changes more: that is an ordinary rollout, with the values.
-    let before = lives(&place);
+    // A manifest that changes more than the values causes a normal rollout.
+    let before = restarts_by_uid(&place);
     let mut held = adopt(&["--hold"]);
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
     place.apply(&changed(&manifest, "25m", "kapr.test/busybox:2"));
     let ran = held.end().expect(0);
-    assert!(ran.stdout.contains("this is an ordinary rollout, which replaces the pods"), "{ran:?}");
-    web.assert_stands("25m");
+    assert!(ran.stdout.contains("a normal rollout replaces the pods"), "{ran:?}");
+    web.assert_settled("25m");
     let after = place.ready_pods("web", 2);
     assert!(after.iter().all(|pod| before.iter().all(|(uid, _)| *uid != pod.uid)));
 
-    // A workload that does not stand still is not touched.
+    // A paused workload is refused.
     place.kubectl(&["rollout", "pause", "deployment/web"]);
     let ran =
         place.spawn(&["rollout", "deployment/web", "--set=app=requests.cpu=30m", "--persist=adopt", "--yes"]).end();

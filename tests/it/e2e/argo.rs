@@ -1,4 +1,4 @@
-//! A Rollout of Argo Rollouts, with its own controller beside the cluster.
+//! An Argo Rollout with the real controller.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -42,7 +42,7 @@ impl Drop for Controller {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_rollout_of_argo_is_resized_adopted_and_left_alone_in_a_canary(#[values(V1_37)] version: Version) {
+fn an_argo_rollout_is_adopted_and_refused_during_an_update(#[values(V1_37)] version: Version) {
     let place = Place::open(version, "argo");
     let _controller = Controller::start(&place);
     let mut web = workload("Rollout", "web", 3, vec![container("app")]);
@@ -51,10 +51,11 @@ fn a_rollout_of_argo_is_resized_adopted_and_left_alone_in_a_canary(#[values(V1_3
     place.start(&web, 3);
     let status = || place.get(&["rollouts.argoproj.io/web"]);
     wait_for("the Rollout to be healthy", || (status()["status"]["phase"] == "Healthy").then_some(()));
-    let lives = || place.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect::<Vec<_>>();
-    let before = lives();
-    let stands = |cpu: &str| {
-        // Its controller has looked at the template as it is.
+    let restarts_by_uid =
+        || place.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect::<Vec<_>>();
+    let before = restarts_by_uid();
+    let assert_settled = |cpu: &str| {
+        // Wait until the controller has observed the current generation.
         let seen = wait_for("the controller", || {
             let seen = status();
             let generation = seen["metadata"]["generation"].to_string();
@@ -63,15 +64,15 @@ fn a_rollout_of_argo_is_resized_adopted_and_left_alone_in_a_canary(#[values(V1_3
         });
         assert_eq!(seen["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], cpu);
         assert_eq!(seen["spec"]["paused"], json!(null));
-        assert_eq!(lives(), before);
+        assert_eq!(restarts_by_uid(), before);
         place.assert_all_at("web", "requests.cpu", cpu);
     };
     let flags = ["--steps=1,100%", "--persist=adopt"];
     let ran = place.rollout("rollout/web", "app=requests.cpu=25m", &flags).expect(0);
     assert_eq!(ran.result()["workload"]["kind"], "Rollout");
-    stands("25m");
+    assert_settled("25m");
     place.kapr(&["rollback", "rollout/web", "--yes"]).expect(0);
-    stands(CPU);
+    assert_settled(CPU);
 
     let news = json!({"spec": {"template": {"metadata": {"annotations": {"news": "yes"}}}}});
     place.kubectl(&["patch", "rollouts.argoproj.io/web", "--type=merge", "--patch", &news.to_string()]);

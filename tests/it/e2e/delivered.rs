@@ -1,5 +1,5 @@
-//! Where git owns the manifests: the real Argo CD, Flux and Helm bring proven values, and no pod is replaced. The same commit
-//! without kapr replaces every one.
+//! Adoption with the real Argo CD, Flux and Helm: no pod is replaced, whereas the same commit without kapr replaces
+//! all.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -32,7 +32,7 @@ fn names() -> impl Iterator<Item = (String, String, usize)> {
 impl Repository {
     fn new(place: &Place) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        // The application is named after it.
+        // The application is named after the folder.
         let path = folder.path().join(&place.namespace);
         std::fs::create_dir(&path).unwrap();
         for ((_, name, pods), (kind, _)) in names().zip(KINDS) {
@@ -61,7 +61,7 @@ impl Repository {
         self.git(&["commit", "-qm", subject]);
     }
 
-    /// By hand, everywhere.
+    /// Edits every manifest without kapr, and commits.
     fn set_cpu(&self, from: &str, to: &str) {
         for (_, name, _) in names() {
             let file = self.path.join(format!("{name}.yaml"));
@@ -72,7 +72,7 @@ impl Repository {
     }
 }
 
-fn lives(place: &Place) -> Vec<(String, u64)> {
+fn restarts_by_uid(place: &Place) -> Vec<(String, u64)> {
     let pods = names().flat_map(|(_, name, pods)| place.ready_pods(&name, pods));
     pods.map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
@@ -86,8 +86,8 @@ fn assert_cpu(place: &Place, cpu: &str) {
     }
 }
 
-/// Resizes every workload; the values are on the pods then, and nowhere else.
-fn prove(place: &Place) {
+/// Resizes every workload without persisting the values.
+fn validate(place: &Place) {
     for (workload, ..) in names() {
         place.rollout(&workload, SET, &AT_ONCE).expect(0);
     }
@@ -99,8 +99,8 @@ fn adopt(place: &Place, command: &[&str]) {
     place.spawn(&[&["adopt"], &workloads[..], &["--yes", "--"], command].concat()).end().expect(0);
 }
 
-/// What the tool says of the application: it has this commit, and is content.
-fn is_content(place: &Place, tool: &str, commit: &str) -> bool {
+/// Whether the tool reports this commit as synced and healthy.
+fn is_synced(place: &Place, tool: &str, commit: &str) -> bool {
     let name = &place.namespace;
     let get = |kind: &str, namespace: &str| -> Value {
         let text = place.kubectl(&["get", kind, name, "-n", namespace, "-o", "json"]);
@@ -136,41 +136,41 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
     let repository = Repository::new(&place);
     let path = repository.path.to_str().unwrap();
     let deliver = || place.cluster(&["deliver", path]);
-    let content = |what: &str| {
+    let wait_for_sync = |what: &str| {
         let commit = repository.git(&["rev-parse", "HEAD"]);
-        wait_for(what, || is_content(&place, tool, commit.trim()).then_some(()));
+        wait_for(what, || is_synced(&place, tool, commit.trim()).then_some(()));
     };
     deliver();
-    let before = lives(&place);
-    content("the first sync");
+    let before = restarts_by_uid(&place);
+    wait_for_sync("the first sync");
 
-    prove(&place);
+    validate(&place);
     let refused = place.spawn(&["adopt", "deployment/web-deployment", "--yes"]).end().expect(7);
-    assert!(refused.stderr.contains("would take the template back to what git says"), "{refused:?}");
+    assert!(refused.stderr.contains("would revert the template to the one in git"), "{refused:?}");
     place.spawn(&["commit", "--repo", path, "--yes"]).end().expect(0);
     assert_eq!(repository.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "one commit for each workload");
     let script = std::env::var("KAPR_KUBE_DIR").unwrap() + "/cluster";
     adopt(&place, &[&script, "deliver", path, "--dir", place.dir()]);
-    content("the sync of the proven values");
-    assert_eq!(lives(&place), before);
+    wait_for_sync("the sync of the validated values");
+    assert_eq!(restarts_by_uid(&place), before);
     assert_cpu(&place, "25m");
 
-    // And back: the pods first, then git.
+    // Roll back the pods first, then git.
     for (workload, ..) in names() {
         let undone = place.spawn(&["rollback", &workload, "--yes"]).end().expect(0);
         assert!(undone.stderr.contains("revert the change in git"), "{undone:?}");
     }
     repository.set_cpu("25m", CPU);
     adopt(&place, &[&script, "deliver", path, "--dir", place.dir()]);
-    content("the sync of the old values");
-    assert_eq!(lives(&place), before);
+    wait_for_sync("the sync of the old values");
+    assert_eq!(restarts_by_uid(&place), before);
     assert_cpu(&place, CPU);
 
     // Without kapr.
     repository.set_cpu(CPU, "30m");
     deliver();
-    content("the sync of other values");
-    let after = lives(&place);
+    wait_for_sync("the sync of other values");
+    let after = restarts_by_uid(&place);
     assert!(after.iter().all(|(uid, _)| before.iter().all(|(old, _)| old != uid)), "every pod was replaced");
     let kind = if tool == "argocd" { ["application", "argocd"] } else { ["kustomization", "flux-system"] };
     place.kubectl(&["delete", kind[0], &place.namespace, "-n", kind[1], "--wait=false"]);
@@ -198,9 +198,9 @@ fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_38, V1_37)] version: Ve
     };
     let ran = Command::new(&helm).args(upgrade(CPU)).output().unwrap();
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
-    let before = lives(&place);
-    prove(&place);
+    let before = restarts_by_uid(&place);
+    validate(&place);
     adopt(&place, &[&[helm.as_str()], &upgrade("25m")[..]].concat());
-    assert_eq!(lives(&place), before);
+    assert_eq!(restarts_by_uid(&place), before);
     assert_cpu(&place, "25m");
 }

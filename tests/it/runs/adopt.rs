@@ -1,4 +1,4 @@
-//! The template gets what a run has proven, and no pod is replaced: whoever dies on the way, and whatever happens meanwhile.
+//! Adoption under crashes, signals and concurrent changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,9 +47,9 @@ fn uids(stage: &Stage) -> BTreeSet<String> {
     pods.iter().map(|pod| pod["metadata"]["uid"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Nobody is held, the template and its one `ReplicaSet` have this value, and the pods are those from before.
+/// The Deployment is not paused, it and its only ReplicaSet have this value, and no pod was replaced.
 #[track_caller]
-fn assert_stands(stage: &Stage, cpu: &str, pods: &BTreeSet<String>) {
+fn assert_settled(stage: &Stage, cpu: &str, pods: &BTreeSet<String>) {
     let (web, view) = (deployment(stage), stage.sandbox.view());
     let sets = view.list("replicasets", NAMESPACE);
     assert_ne!(web["spec"]["paused"], true, "it is held");
@@ -64,27 +64,27 @@ async fn patch(stage: &Stage, path: &str, body: Value) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_pods_stay_there_and_back() {
+async fn adoption_and_rollback_keep_the_pods() {
     let stage = Stage::eleven().await;
     let before = uids(&stage);
     let result = adopted(&stage).await;
     assert_eq!((&result.conclusion, result.exit_code, result.born_with.len()), (&PERSISTED, 0, 0));
     tokio::time::sleep(Duration::from_mins(1)).await;
-    assert_stands(&stage, "150m", &before);
+    assert_settled(&stage, "150m", &before);
 
-    // A pod that is born from the new template goes back with the others.
+    // A pod created from the new template is rolled back with the others.
     patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
     stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
     let twelve = uids(&stage);
     let result = stage.actor("bob").act(Wish::RollBack).await.unwrap();
     assert!(matches!(result.conclusion, Conclusion::Ended(Ending::RolledBack { .. })), "{result:?}");
     tokio::time::sleep(Duration::from_mins(1)).await;
-    assert_stands(&stage, "100m", &twelve);
+    assert_settled(&stage, "100m", &twelve);
 }
 
-/// What an earlier run proved of other values is among what the pods are back at.
+/// The restored values include other keys that an earlier run validated.
 #[tokio::test(start_paused = true)]
-async fn what_a_failed_run_did_not_touch_is_proven_still() {
+async fn a_rollback_keeps_earlier_values_validated() {
     let stage = Stage::eleven().await;
     let plain = || Policy { steps: "100%".parse().unwrap(), ..policy() };
     for values in ["app=requests.cpu=150m,limits.memory=256Mi", "app=requests.cpu=200m"] {
@@ -105,7 +105,7 @@ async fn killed_at_every_write() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn killed_at_every_write_of_the_way_back() {
+async fn killed_at_every_write_of_the_rollback() {
     let rolled_back = |end: &Conclusion| matches!(end, Conclusion::Ended(Ending::RolledBack { .. }));
     let end = End { conclusion: rolled_back, cpu: "100m", before: "100m" };
     let prepare = async || {
@@ -117,7 +117,7 @@ async fn killed_at_every_write_of_the_way_back() {
     assert!(points > 15, "only {points} points");
 }
 
-/// Tells when the workload is held: its first write was answered.
+/// Notifies when the first patch has paused the Deployment.
 fn when_held(stage: &Stage) -> Arc<Notify> {
     let held = Arc::new(Notify::new());
     let told = Arc::clone(&held);
@@ -143,11 +143,11 @@ async fn an_autoscaler_scales_in_the_middle() {
     let result = result.unwrap();
     assert_eq!((&result.conclusion, result.exit_code), (&PERSISTED, 0));
     stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 14).await.unwrap();
-    assert_stands(&stage, "150m", &uids(&stage));
+    assert_settled(&stage, "150m", &uids(&stage));
 }
 
 #[tokio::test(start_paused = true)]
-async fn interrupted_in_the_middle_it_holds_nobody() {
+async fn an_interrupt_leaves_the_workload_released() {
     for milliseconds in (0..1500).step_by(150) {
         let stage = Stage::eleven().await;
         let (before, held, ann) = (uids(&stage), when_held(&stage), stage.actor("ann"));
@@ -159,13 +159,13 @@ async fn interrupted_in_the_middle_it_holds_nobody() {
         let (result, ()) = tokio::join!(ann.act(rollout()), interrupt);
         assert_eq!(result.unwrap().conclusion, PERSISTED);
         tokio::time::sleep(Duration::from_mins(1)).await;
-        assert_stands(&stage, "150m", &before);
+        assert_settled(&stage, "150m", &before);
     }
 }
 
-/// The pods go back at once; what the template keeps is said, with the way out.
+/// The pods are rolled back, and the result names the command that fixes the template.
 #[tokio::test(start_paused = true)]
-async fn a_rollback_says_what_the_template_keeps() {
+async fn a_rollback_reports_a_template_that_it_cannot_restore() {
     let stage = Stage::eleven().await;
     let before = uids(&stage);
     adopted(&stage).await;
@@ -174,7 +174,7 @@ async fn a_rollback_says_what_the_template_keeps() {
     assert!(matches!(result.conclusion, Conclusion::Ended(Ending::RolledBack { .. })), "{result:?}");
     assert_eq!((result.exit_code, uids(&stage)), (8, before), "{result:?}");
     assert!(stage.all_have("100m"), "{:?}", stage.cpus());
-    assert_eq!(deployment(&stage)["spec"]["paused"], true, "that was the user's own");
+    assert_eq!(deployment(&stage)["spec"]["paused"], true, "paused by the user");
     let next = "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi --persist=adopt";
     assert!(result.next.iter().any(|line| line == next), "{:?}", result.next);
 }
