@@ -86,9 +86,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                     Answer::Stuck(why) if adoption.undoes => self.force_release(order, adoption, why).await,
                     answer => answer,
                 };
-                if !adoption.strategy.is_null()
-                    && matches!(answer, Answer::Done | Answer::Rolls { .. } | Answer::Released { .. })
-                {
+                if !adoption.strategy.is_null() && !matches!(answer, Answer::Stuck(_) | Answer::NotDelivered) {
                     // Best effort: the only consequence of a failure is a conflict that names its own remedy.
                     let _ = self
                         .write_until_done(order, |seen| disown_strategy(seen, self.cluster.workload_manager()))

@@ -145,7 +145,12 @@ impl Rollout {
         );
         let conflict =
             adoption.until.is_none().then_some("a server-side apply that changes these values needs --force-conflicts");
-        for message in undo.into_iter().chain(conflict).filter(|_| adoption.want != adoption.had) {
+        let adds_keys = adoption.want.iter().any(|(name, want)| {
+            adoption.had.get(name).is_some_and(|had| !want.values().added_to(&had.values()).is_empty())
+        });
+        let added = (adds_keys && adoption.until.is_none())
+            .then_some("the template has new resource fields, which applying the old manifest does not remove");
+        for message in undo.into_iter().chain(conflict).chain(added).filter(|_| adoption.want != adoption.had) {
             out.events.push(Event::Notice { level: Level::Info, message: message.to_owned() });
         }
     }

@@ -193,7 +193,9 @@ async fn a_new_pod_keeps_a_request_that_was_defaulted() {
     let manifest =
         WEB.replace("requests: {cpu: 100m, memory: 64Mi}, limits: {", "requests: {memory: 64Mi}, limits: {cpu: 100m, ");
     let stage = Stage::with(SandboxConfig::default(), &manifest, 11).await;
-    let result = stage.actor("ann").act(Wish::Rollout("app=limits.cpu=200m", adopts())).await.unwrap();
+    let ann = stage.actor("ann");
+    let result = ann.act(Wish::Rollout("app=limits.cpu=200m", adopts())).await.unwrap();
+    assert!(Value::from(ann.told()).to_string().contains("new resource fields"));
     assert_eq!(result.conclusion, PERSISTED);
     patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
     stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
