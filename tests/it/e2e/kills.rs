@@ -20,6 +20,7 @@ const PODS: usize = 3;
 const SET: &str = "app=requests.cpu=8m";
 
 /// The writes of an adoption: lease, request, plan, three to the workload, end, and lease release.
+/// A StatefulSet or DaemonSet takes one more, which gives up ownership of its update strategy.
 const WRITES: usize = 8;
 
 /// Slightly longer than an uninterrupted run, with thirty running concurrently.
@@ -124,8 +125,8 @@ fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
     let place = Place::alone(version, "adopted");
     let place = Arc::new(place);
     let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
-    // One more than the number of writes, so that the last case is not interrupted.
-    let moments = (1..=WRITES + 1).flat_map(|n| [Moment::Before(n), Moment::After(n)]).enumerate();
+    // One more than the highest number of writes, so that the last case is not interrupted.
+    let moments = (1..=WRITES + 2).flat_map(|n| [Moment::Before(n), Moment::After(n)]).enumerate();
     // One kind per moment: every combination at once would overload two CPUs.
     let threads = moments.map(|(at, moment)| {
         let kind = kinds[at % kinds.len()];
@@ -150,10 +151,10 @@ fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
             let lives =
                 |pods: &[Pod]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect::<Vec<_>>();
             assert_eq!(lives(&after), lives(&before), "{workload} {moment:?}");
-            killed
+            assert_eq!(killed, at / 2 < WRITES + usize::from(kind != "Deployment"), "{workload} {moment:?}");
         })
     });
-    let threads = threads.collect::<Vec<_>>();
-    let killed = threads.into_iter().map(|thread| thread.join().unwrap()).filter(|killed| *killed).count();
-    assert_eq!(killed, WRITES * 2, "each but the last ones");
+    for thread in threads.collect::<Vec<_>>() {
+        thread.join().unwrap();
+    }
 }
