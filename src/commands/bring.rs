@@ -102,7 +102,7 @@ impl<'a> Bringer<'a> {
         };
         doors.iter().for_each(Door::let_go);
         Err(CommandError::say(Exit::Unexpected, failed)
-            .hint("the workloads are released, and no pod was replaced")
+            .hint("check with `kubectl kapr status` what the command applied before it failed")
             .hint("fix the command and run adopt again"))
     }
 

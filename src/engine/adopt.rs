@@ -28,6 +28,12 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The delay before a failed request is retried.
 const RETRY: Duration = Duration::from_secs(2);
 
+/// How long failing reads are retried. After that, `resume` has to release the workload.
+const OUTAGE_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The same after a cancellation, when the user is waiting for the command to end.
+const CANCELLED_OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The maximum number of pod patches in flight.
 const AT_ONCE: usize = 16;
 
@@ -188,7 +194,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                 Next::Write(writes) => match self.write(order, writes).await {
                     Ok(true) => (progress, rounds) = (Instant::now(), rounds + 1),
                     Ok(false) if progress.elapsed() < PATIENCE => tokio::time::sleep(LOOK_EVERY).await,
-                    Ok(false) => return Answer::Stuck(format!("{} keeps changing", order.workload)),
+                    Ok(false) => return Answer::Stuck(format!("updates of {} keep failing", order.workload)),
                     Err(why) => return Answer::Stuck(why),
                 },
             }
@@ -212,7 +218,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         }
-        Err(Answer::Stuck(format!("cannot release {}: it keeps changing", order.workload)))
+        Err(Answer::Stuck(format!("cannot release {}: its updates keep failing", order.workload)))
     }
 
     /// Returns when the workload's generation changes, at the deadline, or on cancellation.
@@ -236,7 +242,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                 Ok(Wrote::Done(_)) => {}
                 Ok(Wrote::Again) => all = false,
                 // The next read shows whether the write was applied.
-                Err(ClusterError::Unknown { .. }) if !self.door.is_let_go() => {
+                Err(ClusterError::Unknown { .. }) => {
                     tokio::time::sleep(RETRY).await;
                     all = false;
                 }
@@ -245,6 +251,10 @@ impl<C: Cluster + Sync> Hands<'_, C> {
             }
         }
         Ok(all)
+    }
+
+    fn outage_timeout(&self) -> Duration {
+        if self.door.is_let_go() { CANCELLED_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT }
     }
 
     /// Reads the state, retrying during an outage. Advances `since` by the time taken, which does not count against the
@@ -258,7 +268,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
                     return Ok(seen);
                 }
                 Ok(_) => return Err(Answer::Refused(format!("{} is gone", order.workload))),
-                Err(ClusterError::Unknown { .. }) if !self.door.is_let_go() || begun.elapsed() < RETRY => {
+                Err(ClusterError::Unknown { .. }) if begun.elapsed() < self.outage_timeout() => {
                     tokio::time::sleep(RETRY).await;
                 }
                 Err(error) => return Err(Answer::Stuck(error.to_string())),

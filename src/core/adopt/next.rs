@@ -68,7 +68,7 @@ pub enum Write {
 
 pub fn next(adoption: &Adoption, seen: &Scene) -> Next {
     let Some(template) = seen.template() else {
-        return Next::Rolls("its template cannot be read".to_owned());
+        return let_roll(adoption, seen, "its template cannot be read".to_owned());
     };
     let same_rest = adoption.has_same_rest(seen.kind, &seen.workload);
     if same_rest && has(&template, &adoption.want) {

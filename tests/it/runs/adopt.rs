@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kapr::core::adopt::fit;
+use kapr::core::adopt::request::AdoptRequest;
 use kapr::core::persist::Persist;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::observation::Command;
@@ -115,6 +117,45 @@ async fn killed_at_every_write_of_the_rollback() {
     };
     let points = every_point(prepare, || Wish::RollBack, || Wish::RollBack, end).await;
     assert!(points > 15, "only {points} points");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_hold_is_released_despite_failed_requests() {
+    let stage = Stage::eleven().await;
+    stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let ann = stage.actor("ann");
+    let request = AdoptRequest { until: Some(stage.clock_now() + Duration::from_mins(10)), ..AdoptRequest::default() };
+    let cancel = async {
+        assert!(ann.door.is_shut().await);
+        let patches = AtomicU32::new(0);
+        stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+            let is_patch = phase == Phase::Before && seen.is_write() && seen.path == DEPLOYMENT;
+            if is_patch && patches.fetch_add(1, Ordering::Relaxed) < 3 { Fault::Drop } else { Fault::None }
+        })));
+        ann.door.let_go();
+    };
+    let (result, ()) = tokio::join!(ann.act(Wish::Adopt(request)), cancel);
+    assert_ne!(deployment(&stage)["spec"]["paused"], true, "{result:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adoption_ends_if_its_reads_keep_failing() {
+    let stage = Stage::eleven().await;
+    let (before, held) = (uids(&stage), when_held(&stage));
+    let fail = async {
+        held.notified().await;
+        stage.sandbox.intercept(Some(Arc::new(|_, seen: &Seen| {
+            let is_list = seen.path.ends_with("/replicasets") && !seen.user_agent.starts_with("sandbox/");
+            if is_list { Fault::Drop } else { Fault::None }
+        })));
+    };
+    let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_hours(1), adopted(&stage)), fail);
+    assert_ne!(result.expect("the command ends").exit_code, 0);
+
+    stage.sandbox.intercept(None);
+    stage.actor("bob").act(Wish::Resume).await.unwrap();
+    assert_ne!(deployment(&stage)["spec"]["paused"], true);
+    assert_eq!(uids(&stage), before);
 }
 
 /// Notifies when the first patch has paused the Deployment.

@@ -50,7 +50,7 @@ pub struct Actor {
     pub commands: mpsc::UnboundedSender<Command>,
     prometheus: Option<kapr::metrics::Prometheus>,
     leavers: Leavers<KubeLifecycle>,
-    door: Door,
+    pub door: Door,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
     pub events: Arc<Mutex<Vec<(Timestamp, Event)>>>,
 }
