@@ -19,6 +19,7 @@ use crate::core::consent::Agreed;
 use crate::core::exit::Exit;
 use crate::core::persist::Persist;
 use crate::core::startup::preflight::description;
+use crate::core::status::command;
 use crate::engine::before::Depth;
 use crate::error::{CommandError, CommandResult};
 use crate::render::plan_view;
@@ -155,6 +156,10 @@ pub async fn preflight(
         return Err(first.into());
     }
     if !facts.has_work(spec) {
+        if spec.policy.verify_startup.is_some() {
+            let again = command("adopt --verify-startup", &spec.recommendation.workload);
+            warn(&[format!("the startup check passed in the last run and was not repeated; to repeat it: {again}")]);
+        }
         return Ok(Preflight::Unchanged);
     }
     let reference = spec.recommendation.workload.clone();
@@ -182,22 +187,21 @@ pub async fn preflight(
 }
 
 fn prompt(session: &Session, spec: &Decided, facts: &Facts) -> String {
-    let action = match facts.admission(spec) {
-        Admission::Continue(run) => format!("Resume run {} of", run.started.run),
-        Admission::Supersede(run) => format!("Supersede run {} of", run.started.run),
-        Admission::Fresh | Admission::Denied(_) => "Resize pods of".to_owned(),
+    let (action, policy) = match facts.admission(spec) {
+        Admission::Continue(run) => (format!("Resume run {} of", run.started.run), &run.started.policy),
+        Admission::Supersede(run) => (format!("Supersede run {} of", run.started.run), &spec.policy),
+        Admission::Fresh | Admission::Denied(_) => ("Resize pods of".to_owned(), &spec.policy),
     };
     let context = session.connection.context.as_deref().unwrap_or("none");
     let (workload, plan) = (&spec.recommendation.workload, &facts.plan);
     let steps = plan.steps.iter().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
     let changes = plan_view::changes(spec.recommendation.containers(), plan);
-    let persistence = match spec.policy.persist {
+    let persistence = match policy.persist {
         Persist::None => "",
         Persist::Adopt => " Then the pod template is updated without replacing any pod.",
         Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => " Then an admission policy keeps the values.",
     };
-    let startup =
-        spec.policy.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
+    let startup = policy.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
     let minimum = plan.least_time(&spec.policy);
     let time = if minimum.is_zero() {
         String::new()

@@ -171,7 +171,11 @@ impl Facts {
         let mut all = self.of_neighbours(decided);
         match self.admission(decided) {
             // A resumed run passed preflight when it started.
-            Admission::Continue(_) => {}
+            Admission::Continue(run) => {
+                if decided.policy.verify_startup.is_some() && run.startup.is_none() && !run.is_rolling_back() {
+                    all.push(Objection::StartupCheckNotRecorded { workload: reference.clone(), run: run.started.run });
+                }
+            }
             Admission::Denied(denial) => {
                 all.push(denied(denial, reference, &decided.revision(), decided.recommendation.containers()));
             }

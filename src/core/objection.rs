@@ -109,6 +109,11 @@ pub enum Objection {
         reason: TrialBlocker,
     },
     ReplaceRequiresAdopt,
+    /// `--verify-startup` was added to the command that resumes a run, which keeps its recorded settings.
+    StartupCheckNotRecorded {
+        workload: WorkloadRef,
+        run: u32,
+    },
     /// The PodDisruptionBudget allows no eviction for `--verify-startup=replace`.
     ReplaceBlocked {
         workload: WorkloadRef,

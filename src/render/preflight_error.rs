@@ -72,6 +72,9 @@ fn message(error: &Objection) -> String {
             format!("{workload}: {}", recheck::describe(pods).unwrap_or_default())
         }
         E::TrialPodUnsafe { workload, reason } => reason.message(workload),
+        E::StartupCheckNotRecorded { workload, run } => {
+            format!("run {run} of {workload} was started without --verify-startup, and keeps its settings when resumed")
+        }
         E::ReplaceRequiresAdopt => REPLACE_REQUIRES_ADOPT.to_owned(),
         E::ReplaceBlocked { workload, budget } => format!(
             "--verify-startup=replace evicts a pod of {workload}, but PodDisruptionBudget {budget} allows no disruption"
@@ -134,6 +137,9 @@ pub fn hints(error: &Objection) -> Vec<String> {
             ..
         } => one("omit --verify-startup"),
         E::TrialPodUnsafe { .. } => one(USE_REPLACE),
+        E::StartupCheckNotRecorded { workload, .. } => {
+            vec![format!("end it with `{}`, then run this command again", command("rollback", workload))]
+        }
         E::ReplaceRequiresAdopt => {
             one("add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout")
         }

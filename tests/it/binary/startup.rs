@@ -67,3 +67,17 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
     assert!(!status.contains('✔') && !status.contains("kapr adopt"), "{status}");
     assert_eq!(kapr(&desk, "adopt deployment/web -n shop -y --allow-unhealthy").code, Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_requested_check_is_never_skipped_silently() {
+    let desk = Desk::new();
+    let _cluster = Cluster::start(&desk).await;
+    let interrupted = kapr(&desk, &format!("rollout {CUT} --steps=1,100% --pause=10m --timeout=5s -y"));
+    assert_eq!(interrupted.code, Some(5), "{interrupted:?}");
+    let checked = format!("rollout {CUT} --verify-startup -y");
+    kapr(&desk, &checked).refused(7, &["was started without --verify-startup", "kapr rollback"]);
+
+    assert_eq!(kapr(&desk, "rollback deployment/web -n shop -y").code, Some(0));
+    assert_says(&kapr(&desk, &checked).stdout, &["startup: passed"]);
+    assert_says(&kapr(&desk, &checked).stderr, &["was not repeated", "kapr adopt"]);
+}

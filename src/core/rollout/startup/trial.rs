@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{notice, wrong_values};
-use crate::core::adopt::Progress;
+use crate::core::adopt::{Progress, with_live_requests};
 use crate::core::journal::{Entry, Stage};
-use crate::core::persist::{proven, with_earlier};
-use crate::core::resources::{ContainerResources, Key, carries};
+use crate::core::persist::with_earlier;
+use crate::core::resources::{ContainerResources, carries};
 use crate::core::rollout::observation::Observation;
 use crate::core::rollout::outcome::Stop;
 use crate::core::rollout::result::current_template;
@@ -112,15 +112,7 @@ impl Rollout {
             .filter(|pod| !pod.terminating)
             .map(|pod| pod.desired_of(target.keys()))
             .collect::<Vec<_>>();
-        let (mut values, resized) = (with_earlier(target, &live, &self.earlier), proven(target, &live));
-        for (name, block) in &mut values {
-            // Without a request, the API server would default it to the new limit.
-            let merged = template.get(name).copied().unwrap_or_default().overlaid(block);
-            for (request, _) in Key::PAIRS.into_iter().filter(|(request, _)| merged.get(*request).is_none()) {
-                block.set(request, resized[name].get(request));
-            }
-        }
-        values
+        with_live_requests(with_earlier(target, &live, &self.earlier), &template, observation.pods.values())
     }
 
     /// The template as it is or, if that has the new values already, the pods' baseline.
