@@ -15,8 +15,8 @@ use crate::engine::before::NoFacts;
 use crate::engine::{EngineError, Failed, HoldError};
 use crate::render::preflight_error;
 use crate::render::text::{clean, flow};
+use crate::repository::error::PlacementError;
 use crate::repository::git::GitError;
-use crate::repository::place::Unplaced;
 use crate::source::SourceError;
 use crate::store::StoreError;
 
@@ -240,26 +240,33 @@ impl From<SourceError> for CommandError {
     }
 }
 
-impl From<Unplaced> for CommandError {
-    fn from(error: Unplaced) -> Self {
+impl From<PlacementError> for CommandError {
+    fn from(error: PlacementError) -> Self {
         let hint = match &error {
-            Unplaced::Absent { .. } => {
-                "for a chart: --values-file FILE, and --values-path CONTAINER=PATH; another repository: --repo DIR"
+            PlacementError::Absent { .. } => {
+                "check --repo, or name the source with --file or, for a chart, --values-file"
             }
-            Unplaced::Several { .. } => "select one with --file: a manifest, or a directory with a kustomization",
-            Unplaced::NotThere { .. } | Unplaced::NoFile { .. } => {
-                "specify a manifest, a patch or a kustomization directory, relative to the current directory"
+            PlacementError::Unrenderable { .. } => {
+                "fix the render, name the source with --file or --values-file, or edit it by hand"
             }
-            Unplaced::Replaced { .. } => "write the values into its manifest, or into a JSON patch",
-            Unplaced::JsonPatch { .. } => "write the values there, or make it a strategic merge patch",
-            Unplaced::ByLabels { .. } => "use --file to write the values elsewhere",
-            Unplaced::NoPath { .. } => "use --values-path CONTAINER=PATH to locate them in the chart's values",
-            Unplaced::NoContainer { .. } => {
-                "deploy the manifest from git first, or resize the containers that it defines"
+            PlacementError::NotRead { .. } => {
+                "check the kubeconfig context, or omit the flag to use the owner's source"
             }
-            Unplaced::AboveLimit { .. } => "run a rollout that sets both the request and the limit",
-            // The diagnostic already has a position and a hint.
-            Unplaced::Unreadable(complaint) => {
+            PlacementError::Ambiguous { .. } => "choose this cluster's source with --file or --values-file",
+            PlacementError::NoContainer { .. } => "deploy the current manifest first, then validate the values again",
+            PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",
+            PlacementError::UnknownKey { .. } => "pass --values-file FILE --values-path CONTAINER=PATH",
+            PlacementError::NoEffect { .. } => "check --values-file and --values-path, or set the values by hand",
+            PlacementError::Shared { .. } => {
+                "give this environment its own patch or values file, or pass --allow-shared"
+            }
+            PlacementError::SideEffect { .. } => {
+                "give this container its own key or patch; --allow-shared lets other containers' resources change too"
+            }
+            PlacementError::Generated { .. } => "set the values in its source and regenerate it",
+            PlacementError::Unverified { .. } => "without --strict, the commit is made and marked as not verified",
+            // The diagnostic shows the line and says what to change.
+            PlacementError::Uneditable(complaint) => {
                 return Self { exit: Exit::RefusedBefore, ..SourceError::from(complaint.clone()).into() };
             }
         };

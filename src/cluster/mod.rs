@@ -45,6 +45,7 @@ pub mod link;
 pub mod names;
 pub mod node_scalers;
 pub mod nodes;
+pub mod owners;
 mod pod_events;
 mod pod_fields;
 pub mod pod_watch;

@@ -1,20 +1,22 @@
-//! `kubectl kapr commit`: what was proven goes into the manifests of a git work tree, one commit for each workload.
+//! `kubectl kapr commit`: writes validated values to the manifests in a git work tree, one commit per workload.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, ValueHint};
 
+use super::commit_plan::{Planner, interrupted};
 use super::commit_result::{self, Item};
 use super::confirm::confirm;
 use super::export::values_paths;
-use super::formats;
 use super::history::kept;
 use super::proven::{leave_injected_out, proven, recheck_pods};
 use super::session::{Session, tell, warn};
 use super::signals::Signals;
 use super::status::{listed, none_recorded};
 use super::workload_arg::parse_all;
+use super::{formats, progress};
 use crate::core::evidence::recheck;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
@@ -22,43 +24,56 @@ use crate::core::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::Proof;
 use crate::render::text::plural;
+use crate::repository::error::PlacementError;
 use crate::repository::git::{Git, GitError, Write};
-use crate::repository::place::{Placed, Unplaced};
-use crate::repository::{Choice, Repository};
+use crate::repository::{Choice, Placement, Repository, Tools};
 
-/// Write proven values into the manifests of a git repository, one commit for each workload
+/// Commit validated values to a git repository, one commit per workload
 ///
-/// Takes what the last validated run of each workload proved, finds its manifest, its kustomization or the values of its chart,
-/// and changes nothing but these values. Other changes in the work tree stay out of the commits. It never pushes.
+/// Finds the manifest, patch or Helm values behind each workload, starting from its Argo CD, Flux or Helm owner, and writes
+/// the values of its last validated run. Each edit is verified with kubectl kustomize and helm template: the workload gets the
+/// values, and nothing else changes in any environment. Other changes in the work tree are not committed. Never pushes.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::examples::COMMIT)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct CommitArgs {
-    /// The workloads, as TYPE/NAME… or TYPE NAME…; without them, all of the namespace that have a validated run
+    /// The workloads, as TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run
     #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::candidates::workloads))]
     pub workloads: Vec<String>,
-    /// All workloads of all namespaces that have a validated run
+    /// All workloads with a validated run, in all namespaces
     #[arg(short = 'A', long, conflicts_with = "workloads")]
     pub all_namespaces: bool,
-    /// A folder of the git work tree
+    /// A directory in the git work tree
     #[arg(long, value_name = "DIR", default_value = ".", value_hint = ValueHint::DirPath)]
     pub repo: PathBuf,
-    /// Where several files make a workload: the manifest, the patch, or the folder with the kustomization that is meant
+    /// The manifest, patch or directory to use when several sources match
     #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath)]
     pub file: Option<PathBuf>,
-    /// The file with the values of the chart that makes the workload; remembered in .kapr.yaml
+    /// The Helm values file to edit; saved in .kapr.yaml for this environment
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "file")]
     pub values_file: Option<PathBuf>,
-    /// Where that file has the resources of a container, as CONTAINER=PATH; may be repeated
+    /// The path of a container's resources in that file, as CONTAINER=PATH; may be repeated
     #[arg(long, value_name = "CONTAINER=PATH", requires = "values_file")]
     pub values_path: Vec<String>,
-    /// Only show the changes, as a diff
+    /// Refuse an edit that cannot be verified by rendering
+    #[arg(long)]
+    pub strict: bool,
+    /// Allow an edit that also changes other environments, or other containers that use the same Helm key
+    #[arg(long)]
+    pub allow_shared: bool,
+    /// Do not download charts or remote kustomize bases
+    #[arg(long)]
+    pub offline: bool,
+    /// Timeout for each run of kubectl kustomize or helm
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = crate::core::policy::parse_timeout)]
+    pub render_timeout: Duration,
+    /// Print the changes as a diff without committing
     #[arg(long)]
     pub dry_run: bool,
     /// Commit the values even if pods have been OOM-killed or are crash-looping at them
     #[arg(long)]
     pub allow_unhealthy: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     pub yes: bool,
 }
@@ -66,54 +81,69 @@ pub struct CommitArgs {
 pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "commit")?;
     if args.values_file.is_some() && parse_all(&args.workloads, "")?.len() != 1 {
-        return Err(CommandError::usage("--values-file is for one workload: name it as TYPE/NAME"));
+        return Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME"));
     }
     let git = Git::open(&args.repo).await.map_err(|error| {
-        CommandError::from(error).hint("--repo names a folder of the git work tree that has the manifests")
+        CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let choice = choice(args, &git)?;
-    let found = Repository::new(git.files().await?, &choice, |file| git.read(file))?;
-    let mut repository = found.clone();
-    let (mut items, some_refused) = chosen(args, session).await?;
+    let (mut items, some_refused) = selected(args, session).await?;
     if items.is_empty() && some_refused {
-        return Err(CommandError::refused("nothing was committed: every workload was left out"));
+        return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
     if items.is_empty() {
         tell(&format!("nothing to commit: {}, or none was validated\n", none_recorded(session, args.all_namespaces)));
     }
-    let left_out = plan(args, &git, &choice, &mut repository, &mut items).await?;
-    let exit = if left_out || some_refused { Exit::DoneExcept } else { Exit::Done };
+    // From here on, signals are handled so that scratch files are removed and the work tree is restored.
+    let mut signals = Signals::listen()?;
+    let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..Tools::default() };
+    let opening = Planner::open(session, &git, choice, tools, &mut signals);
+    let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
+    let total = Some(items.len());
+    let planning = plan(args, session, &git, &planner, &mut items, &mut signals);
+    let some_skipped = progress::during(session.mode(), "rendering", total, planning).await?;
+    let exit = if some_skipped || some_refused { Exit::DoneExcept } else { Exit::Done };
     if args.dry_run {
-        commit_result::print(session, &git, &items, || commit_result::diff(&git, &repository, &items))?;
+        commit_result::print(session, &git, &items, || commit_result::diff(&git, &items))?;
         return Ok(exit);
     }
-    let count = items.iter().filter(|item| !item.placed.changes.is_empty()).count();
-    if count > 0 {
-        let branch = git.branch().await;
-        let place = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
+    let count = items.iter().filter(|item| !item.placement.changes.is_empty()).count();
+    if count == 0 {
+        commit_result::print(session, &git, &items, String::new)?;
+        return Ok(exit);
+    }
+    let branch = git.branch().await;
+    let place = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
+    if !args.yes {
+        tell(&items.iter().map(Item::plan).collect::<String>());
         let question = format!("This makes {} on {place} of {}.", plural(count, "commit"), git.root.display());
-        if !args.yes {
-            tell(&items.iter().map(Item::plan).collect::<String>());
-        }
-        if !confirm(&question, args.yes)? {
+        if !prompt(question, &mut signals).await? {
             return Ok(Exit::Done);
         }
-        let done = commit(session, &git, &choice, found, &mut items).await;
-        commit_result::print(session, &git, &items, || commit_result::lines(&items))?;
-        done?;
-        tell(&commit_result::next(&items, branch.as_deref()));
-        return Ok(exit);
     }
-    commit_result::print(session, &git, &items, String::new)?;
+    let done = commit(session, &git, &planner, &mut items, &mut signals).await;
+    commit_result::print(session, &git, &items, || commit_result::lines(&items))?;
+    done?;
+    tell(&commit_result::next(&items, branch.as_deref(), git.default_branch().await.as_deref()));
     Ok(exit)
 }
 
-/// Paths as git has them. They are written from the folder that is the repository for this command.
+/// Prompts on another thread, because reading stdin would not return on a handled signal.
+async fn prompt(question: String, signals: &mut Signals) -> CommandResult<bool> {
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || sender.send(confirm(&question, false)).is_ok());
+    tokio::select! {
+        signal = signals.next() => Err(interrupted(signal, "interrupted; nothing was committed")),
+        answer = answer => answer.unwrap_or(Ok(false)),
+    }
+}
+
+/// Resolves the path flags, which are relative to `--repo`, against the root of the work tree.
 fn choice(args: &CommitArgs, git: &Git) -> CommandResult<Choice> {
     let path = |given: &PathBuf| {
         let failed = |error: std::io::Error| {
             let error = anyhow::Error::new(error).context(format!("cannot find {}", given.display()));
-            CommandError::new(Exit::Usage, error).hint("paths begin at --repo, or else where you are")
+            CommandError::new(Exit::Usage, error).hint("paths are relative to --repo, or to the current directory")
         };
         let (path, root) = (args.repo.join(given).canonicalize().map_err(failed)?, git.root.canonicalize()?);
         let inside = path.strip_prefix(&root).map_err(|_| {
@@ -125,6 +155,8 @@ fn choice(args: &CommitArgs, git: &Git) -> CommandResult<Choice> {
         file: args.file.as_ref().map(path).transpose()?,
         values_file: args.values_file.as_ref().map(path).transpose()?,
         values_paths: values_paths(&args.values_path)?,
+        allow_shared: args.allow_shared,
+        strict: args.strict,
     })
 }
 
@@ -132,8 +164,8 @@ fn slashes(path: &Path) -> String {
     path.iter().map(|key| key.to_string_lossy()).collect::<Vec<_>>().join("/")
 }
 
-/// The selected workloads with their validated values, and whether any had to be left out.
-async fn chosen(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Item>, bool)> {
+/// The selected workloads with their validated values, and whether any was skipped.
+async fn selected(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Item>, bool)> {
     let (mut items, mut some_refused) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
         let record = kept(session, &workload).await?.record;
@@ -151,7 +183,7 @@ async fn chosen(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Item
         some_refused |= made.is_err();
         match made {
             Ok(item) => items.push(item),
-            Err(error) => warn(&[format!("{} is left out: {:#}", named(&one.workload), error.error)]),
+            Err(error) => warn(&[format!("{} is skipped: {:#}", named(&one.workload), error.error)]),
         }
     }
     Ok((items, some_refused))
@@ -173,118 +205,138 @@ async fn item(args: &CommitArgs, session: &Session, workload: &WorkloadRef, reco
     let found = leave_injected_out(session, &mut recommendation).await?;
     let delivery = found.as_ref().and_then(|found| found.delivery);
     let is_adopted = found.is_some_and(|found| found.new_pods_have(recommendation.containers()));
-    Ok(Item { recommendation, proof, is_adopted, delivery, placed: Placed::default(), commit: None })
+    Ok(Item {
+        recommendation,
+        proof,
+        is_adopted,
+        delivery,
+        synced_branch: None,
+        placement: Placement::default(),
+        commit: None,
+    })
 }
 
 fn named(workload: &WorkloadRef) -> String {
     format!("{workload} in {}", workload.namespace)
 }
 
-/// Finds a place for each workload, and keeps those that have one. Who was named and has none is an error;
-/// otherwise it is left out, which is the answer.
+/// Plans the edit for each workload and keeps those that have one. A refusal is an error for a workload that was named;
+/// otherwise the workload is skipped. Returns whether any was skipped.
 async fn plan(
     args: &CommitArgs,
+    session: &Session,
     git: &Git,
-    choice: &Choice,
-    repository: &mut Repository,
+    planner: &Planner,
     items: &mut Vec<Item>,
+    signals: &mut Signals,
 ) -> CommandResult<bool> {
-    let (mut kept, mut left_out, mut elsewhere) = (Vec::new(), false, Vec::new());
+    let (mut some_skipped, mut elsewhere) = (false, Vec::new());
     for mut item in std::mem::take(items) {
-        let workload = &item.recommendation.workload;
-        let placed = match repository.place(workload, item.recommendation.containers(), choice) {
-            Ok(placed) => untouched(git, placed.files.keys()).await.map(|()| placed),
-            // A repository need not have everything that runs in a cluster.
-            Err(Unplaced::Absent { .. }) if args.workloads.is_empty() => {
-                elsewhere.push(named(workload));
+        let (name, placement) =
+            (named(&item.recommendation.workload), planner.place(session, &mut item, signals).await?);
+        progress::advance();
+        let placement = match placement {
+            Ok(placement) => reject_dirty(git, placement.files.keys()).await.map(|()| placement),
+            // A repository need not contain everything that runs in a cluster.
+            Err(PlacementError::Absent { .. }) if args.workloads.is_empty() => {
+                elsewhere.push(name);
                 continue;
             }
-            Err(error) => Err(error.into()),
+            Err(error) => Err(refusal(error, &item)),
         };
-        match placed {
-            Ok(placed) => {
-                if placed.changes.is_empty() {
-                    tell(&format!("{}: git has the proven values already\n", named(workload)));
+        match placement {
+            Ok(placement) => {
+                if placement.changes.is_empty() {
+                    tell(&format!("{name}: git already has the validated values\n"));
                 }
-                item.placed = placed;
-                for (file, text) in &item.placed.files {
-                    repository.put(file, text.clone());
-                }
-                kept.push(item);
+                let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
+                let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
+                warn(&unverified.chain(shared).collect::<Vec<_>>());
+                planner.update(|repository| repository.apply(placement.files.clone()));
+                items.push(Item { placement, ..item });
             }
             Err(error) if args.workloads.is_empty() => {
-                left_out = true;
-                warn(&[format!("{} is left out: {:#}", named(workload), error.error)]);
+                some_skipped = true;
+                let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
+                warn(&[format!("{name} is skipped: {:#}{hint}", error.error)]);
             }
             Err(error) => return Err(error),
         }
     }
     if !elsewhere.is_empty() {
-        tell(&format!("no file that git knows here makes {}\n", elsewhere.join(", ")));
+        tell(&format!("no tracked file produces {}\n", elsewhere.join(", ")));
     }
-    *items = kept;
-    Ok(left_out)
+    Ok(some_skipped)
 }
 
-/// Refuses files that have changes of somebody else: they would be in the commit.
-async fn untouched(git: &Git, files: impl Iterator<Item = &String>) -> CommandResult<()> {
+/// Adds the values to a refusal, so that the user can enter them by hand.
+fn refusal(error: PlacementError, item: &Item) -> CommandError {
+    let values = item.recommendation.containers().iter().map(|(name, values)| format!("{name}: {values}"));
+    CommandError::from(error).hint(format!("the validated values are {}", values.collect::<Vec<_>>().join("; ")))
+}
+
+/// Refuses files with uncommitted changes, which would become part of the commit.
+async fn reject_dirty(git: &Git, files: impl Iterator<Item = &String>) -> CommandResult<()> {
     let files = files.map(String::as_str).collect::<BTreeSet<_>>();
-    let touched = if files.is_empty() { Vec::new() } else { git.touched(&files).await? };
-    let Some(first) = touched.first() else { return Ok(()) };
-    let sentence = format!("{} has changes that are not committed", touched.join(", "));
-    Err(CommandError::refused(sentence)
-        .hint(format!("commit them first, or put them aside: git stash push -- {first}")))
+    let dirty = if files.is_empty() { Vec::new() } else { git.dirty(&files).await? };
+    let Some(first) = dirty.first() else { return Ok(()) };
+    let sentence = format!("{} has uncommitted changes", dirty.join(", "));
+    Err(CommandError::refused(sentence).hint(format!("commit or stash them first: git stash push -- {first}")))
 }
 
-/// One commit after the other. The first that git refuses ends it.
+/// Commits each workload in turn, and stops at the first failure.
 async fn commit(
     session: &Session,
     git: &Git,
-    choice: &Choice,
-    mut repository: Repository,
+    planner: &Planner,
     items: &mut [Item],
+    signals: &mut Signals,
 ) -> CommandResult<()> {
-    // Ctrl-C reaches git and its hooks too: what they leave behind is put back before this process ends.
-    let mut signals = Signals::listen()?;
+    planner.update(Repository::reset);
     let mut commits = 0;
-    for item in items.iter_mut().filter(|item| !item.placed.changes.is_empty()) {
-        // Anew: a hook may have given the file another form.
-        let wanted = &item.recommendation;
-        let placed = repository.place(&wanted.workload, wanted.containers(), choice)?;
-        let changes = placed.changes.iter().map(|change| format!("{}: {}", change.container, change.words()));
-        let message = item.proof.message(&changes.collect::<Vec<_>>(), session.connection.context.as_deref());
-        let (done, signal) = write(git, &repository, &placed, &message, &mut signals).await;
+    for item in items.iter_mut().filter(|item| !item.placement.changes.is_empty()) {
+        let name = named(&item.recommendation.workload);
+        let failed = move |error: CommandError| {
+            let exit = if commits == 0 { error.exit } else { Exit::DoneExcept };
+            CommandError { exit, ..error }.hint(format!("the files of {name} are unchanged"))
+        };
+        // A hook may have reformatted a file in an earlier commit.
+        if commits > 0 && item.placement.before.iter().any(|(file, text)| git.read(file).as_ref() != Some(text)) {
+            item.placement = planner.place(session, item, signals).await?.map_err(|error| failed(error.into()))?;
+        }
+        let placement = &item.placement;
+        if placement.files.is_empty() {
+            continue;
+        }
+        let changes = placement.changes.iter().map(|change| format!("{}: {}", change.container, change.words()));
+        let context = session.connection.context.as_deref();
+        let message = item.proof.message(&changes.collect::<Vec<_>>(), context, placement.unverified.as_deref());
+        let (done, signal) = write(git, placement, &message, signals).await;
         commits += usize::from(done.is_ok());
         if let Some(signal) = signal {
             item.commit = done.ok();
-            let exit = if signal == 2 { Exit::Interrupted } else { Exit::Terminated };
-            return Err(CommandError::say(exit, format!("stopped after {}", plural(commits, "commit"))));
+            return Err(interrupted(signal, format!("stopped after {}", plural(commits, "commit"))));
         }
-        item.commit = Some(done.map_err(|error| {
-            let refused = CommandError::from(error);
-            let exit = if commits == 0 { refused.exit } else { Exit::DoneExcept };
-            CommandError { exit, ..refused }.hint(format!("the files of {} are as they were", named(&wanted.workload)))
-        })?);
-        for file in placed.files.keys() {
-            repository.put(file, git.read(file).unwrap_or_default());
-        }
+        item.commit = Some(done.map_err(|error| failed(error.into()))?);
+        let written = placement.files.keys().map(|file| (file.clone(), git.read(file).unwrap_or_default()));
+        planner.update(|repository| repository.apply(written.collect()));
     }
     Ok(())
 }
 
-/// One commit, to its end, and the signal that came meanwhile.
+/// Runs one commit to completion, and returns any signal that arrived meanwhile.
 async fn write(
     git: &Git,
-    repository: &Repository,
-    placed: &Placed,
+    placement: &Placement,
     message: &str,
     signals: &mut Signals,
 ) -> (Result<String, GitError>, Option<i32>) {
-    let writes = placed.files.iter().map(|(file, after)| Write { file, before: repository.text(file), after });
-    let writes = writes.collect::<Vec<_>>();
+    let before = |file: &String| placement.before.get(file).map(String::as_str);
+    let writes =
+        placement.files.iter().map(|(file, after)| Write { file, before: before(file), after }).collect::<Vec<_>>();
     let mut work = Box::pin(git.commit(&writes, message));
     tokio::select! {
-        // Where the signal ended git too, it is the reason.
+        // If the signal also killed git, report the signal.
         biased;
         signal = signals.next() => (work.await, Some(signal)),
         done = &mut work => (done, None),

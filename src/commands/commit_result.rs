@@ -1,6 +1,6 @@
-//! What `commit` says: the plan, the diff, the commits, and what to type next.
+//! The output of `commit`: the plan, the diff, the commits and the next steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::IsTerminal as _;
 
@@ -15,40 +15,40 @@ use crate::core::workload::WorkloadKind;
 use crate::error::CommandResult;
 use crate::render::commit_message::Proof;
 use crate::render::text::clean;
-use crate::repository::Repository;
+use crate::repository::Placement;
 use crate::repository::git::Git;
-use crate::repository::place::Placed;
 
-/// A workload on its way into git.
+/// A workload to commit.
 pub(super) struct Item {
     pub recommendation: Recommendation,
     pub proof: Proof,
-    /// The template in the cluster has the values: bringing them replaces no pod.
+    /// The live template already has the values, so deploying them replaces no pod.
     pub is_adopted: bool,
-    /// Who brings the manifest.
     pub delivery: Option<Delivery>,
-    pub placed: Placed,
-    /// Its commit, once there is one.
+    /// The branch that Argo CD or Flux syncs from, if known.
+    pub synced_branch: Option<String>,
+    pub placement: Placement,
+    /// The commit ID, once committed.
     pub commit: Option<String>,
 }
 
 impl Item {
-    /// What it gets, and where; nothing where it has that.
+    /// The files and changes; empty if git already has the values.
     pub fn plan(&self) -> String {
         let workload = &self.recommendation.workload;
         let mut text = String::new();
-        if !self.placed.changes.is_empty() {
-            let files = self.placed.files.keys().map(|file| clean(file)).collect::<Vec<_>>().join(", ");
+        if !self.placement.changes.is_empty() {
+            let files = self.placement.files.keys().map(|file| clean(file)).collect::<Vec<_>>().join(", ");
             let _ = writeln!(text, "{workload} in {}, {files}", workload.namespace);
         }
-        for change in &self.placed.changes {
+        for change in &self.placement.changes {
             let _ = writeln!(text, "  {}: {}", change.container, change.words());
         }
         text
     }
 
     fn json(&self) -> Value {
-        let changes = self.placed.changes.iter().map(|change| {
+        let changes = self.placement.changes.iter().map(|change| {
             let values = change.changed.present().map(|(key, new)| {
                 json!({"key": key, "old": change.before.get(key).map(|old| key.exact(old)), "new": key.exact(new)})
             });
@@ -59,13 +59,15 @@ impl Item {
             "run": self.proof.run,
             "revision": self.proof.revision,
             "changes": changes.collect::<Vec<_>>(),
-            "files": self.placed.files.keys().collect::<Vec<_>>(),
+            "files": self.placement.files.keys().collect::<Vec<_>>(),
+            "verified": self.placement.unverified.is_none(),
+            "notVerifiedReason": self.placement.unverified,
             "commit": self.commit,
         })
     }
 }
 
-/// The result in the format that was asked for; `text` is for people.
+/// Prints the result in the requested format; `text` is the default format.
 pub(super) fn print(session: &Session, git: &Git, items: &[Item], text: impl FnOnce() -> String) -> CommandResult<()> {
     let value = || {
         let items = items.iter().map(Item::json).collect::<Vec<_>>();
@@ -75,22 +77,23 @@ pub(super) fn print(session: &Session, git: &Git, items: &[Item], text: impl FnO
     print_text(&text)
 }
 
-/// A line for each commit, as `git log --oneline` has it.
+/// One line per commit, like `git log --oneline`.
 pub(super) fn lines(items: &[Item]) -> String {
     let line =
         |item: &Item| item.commit.as_ref().map(|id| format!("{} {}\n", &id[..id.len().min(10)], item.proof.subject()));
     items.iter().filter_map(line).collect()
 }
 
-/// Everything that would be changed, in a form that `git apply` takes.
-pub(super) fn diff(git: &Git, planned: &Repository, items: &[Item]) -> String {
-    let files = items.iter().flat_map(|item| item.placed.files.keys()).collect::<BTreeSet<_>>();
+/// All planned changes, as input for `git apply`.
+pub(super) fn diff(git: &Git, items: &[Item]) -> String {
+    // Later edits of a file include the earlier ones.
+    let files = items.iter().flat_map(|item| &item.placement.files).collect::<BTreeMap<_, _>>();
     let mut out = String::new();
-    for file in files {
-        let (before, after) = (git.read(file), planned.text(file).unwrap_or_default());
+    for (file, after) in files {
+        let before = git.read(file);
         let old = before.as_ref().map_or_else(|| "/dev/null".to_owned(), |_| format!("a/{file}"));
         let before = before.unwrap_or_default();
-        let diff = TextDiff::from_lines(before.as_str(), after);
+        let diff = TextDiff::from_lines(&before, after);
         let _ = write!(out, "{}", diff.unified_diff().header(&old, &format!("b/{file}")));
     }
     if std::io::stdout().is_terminal() {
@@ -99,32 +102,58 @@ pub(super) fn diff(git: &Git, planned: &Repository, items: &[Item]) -> String {
     out
 }
 
-/// From here on it is the delivery's turn, without a restart. What a push sets off has to meet workloads that are held.
-pub(super) fn next(items: &[Item], branch: Option<&str>) -> String {
-    let push = if branch.is_some() { "git push" } else { "git push origin HEAD:BRANCH" };
+/// The commands that deploy the commits without a restart. Whatever triggers a sync must run while `adopt` holds the workloads.
+pub(super) fn next(items: &[Item], branch: Option<&str>, default_branch: Option<&str>) -> String {
+    let committed = items.iter().filter(|item| item.commit.is_some()).collect::<Vec<_>>();
+    let is_deployed = |branch: &str| match committed.iter().find_map(|item| item.synced_branch.as_deref()) {
+        Some(synced) if synced == branch => true,
+        _ => default_branch.map_or(["main", "master", "trunk"].contains(&branch), |default| default == branch),
+    };
+    let topic_branch = branch.filter(|branch| !is_deployed(branch));
+    let trigger = match (branch, topic_branch) {
+        (None, _) => "git push origin HEAD:BRANCH",
+        (_, None) => "git push",
+        (_, Some(_)) => "MERGE-COMMAND",
+    };
+    let mut lines = deploy_commands(&committed, trigger);
+    if let Some(branch) = topic_branch.map(clean) {
+        lines.splice(
+            0..0,
+            [format!("git push -u origin {branch}"), "open a pull request; once it is approved:".to_owned()],
+        );
+        lines.push(format!("MERGE-COMMAND is, for example, `gh pr merge {branch} --merge`."));
+        if committed.iter().any(|item| !item.is_adopted) {
+            lines.push("Without adopt, the merge is deployed as an ordinary rolling update.".to_owned());
+        }
+    }
+    format!("next  {}\n", lines.join("\n      "))
+}
+
+/// `trigger`: the command that updates the deployed branch.
+fn deploy_commands(items: &[&Item], trigger: &str) -> Vec<String> {
     let is_synced = |delivery| matches!(delivery, Some(Delivery::ArgoCd | Delivery::Flux));
     let mut waiting = BTreeMap::<(bool, &str, &str), Vec<String>>::new();
-    for item in items.iter().filter(|item| item.commit.is_some() && !item.is_adopted) {
+    for item in items.iter().filter(|item| !item.is_adopted) {
         let workload = &item.recommendation.workload;
-        let brings = item.delivery.map_or("kubectl apply -f FILE", Delivery::command);
-        let brings = if is_synced(item.delivery) { push } else { brings };
+        let deploy = item.delivery.map_or("kubectl apply -f FILE", Delivery::command);
+        let deploy = if is_synced(item.delivery) { trigger } else { deploy };
         if matches!(workload.kind, WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::DaemonSet) {
-            let group = (!is_synced(item.delivery), workload.namespace.as_str(), brings);
+            let group = (!is_synced(item.delivery), workload.namespace.as_str(), deploy);
             waiting.entry(group).or_default().push(workload.to_string());
         }
     }
     let synced = waiting.keys().filter(|(is_later, ..)| !is_later).count();
     let mut lines = Vec::new();
-    for ((is_later, namespace, brings), names) in &waiting {
+    for ((is_later, namespace, deploy), names) in &waiting {
         if *is_later && lines.len() == synced && synced != 1 {
-            lines.push(push.to_owned());
+            lines.push(trigger.to_owned());
         }
         let adopt = format!("kubectl kapr adopt {} -n {namespace}", names.join(" "));
-        // One push sets off the sync of all namespaces.
-        lines.push(if synced > 1 && !is_later { format!("{adopt} --hold") } else { format!("{adopt} -- {brings}") });
+        // One push or merge triggers the sync of all namespaces.
+        lines.push(if synced > 1 && !is_later { format!("{adopt} --hold") } else { format!("{adopt} -- {deploy}") });
     }
-    if synced != 1 && !lines.iter().any(|line| line == push) {
-        lines.push(push.to_owned());
+    if synced != 1 && !lines.iter().any(|line| line == trigger) {
+        lines.push(trigger.to_owned());
     }
-    format!("next  {}\n", lines.join("\n      "))
+    lines
 }

@@ -108,10 +108,13 @@ pub(super) const COMMIT: &str = "Examples:
   # Commit a deployment's validated values to the current repository
   kubectl kapr commit deployment/web -n shop
 
-  # Preview the commits for all validated workloads as a diff
+  # Preview the changes for all validated workloads as a diff
   kubectl kapr commit -A --repo ~/gitops --dry-run
 
-  # For a Helm chart, specify where the values are; this is remembered
+  # In CI, refuse any edit that cannot be verified by rendering
+  kubectl kapr commit -n shop --strict --yes
+
+  # Name the Helm values if they are not found; saved in .kapr.yaml
   kubectl kapr commit deployment/web --values-file web/values.yaml \\
       --values-path app=web.resources";
 

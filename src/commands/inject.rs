@@ -15,10 +15,8 @@ use super::wanted_args::SourceArgs;
 use crate::core::advice::Advice;
 use crate::core::exit::Exit;
 use crate::core::policy::PolicyPatch;
-use crate::core::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
-use crate::manifest::inject::{Injected, LeftOut, Wish, inject, is_function_input};
-use crate::manifest::said::objects;
+use crate::manifest::inject::{Injected, LeftOut, Wish, inject, is_function_input, workload_refs};
 use crate::source::text::decode;
 use crate::source::{Origin, SourceError, Wanted, document};
 use crate::store::Store as _;
@@ -114,12 +112,7 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
 async fn proven_for(texts: impl Iterator<Item = &str>, session: &Session) -> CommandResult<Vec<Wanted>> {
     let ours = &session.connection.namespace;
     // What is no YAML is said by whoever reads it in earnest.
-    let workloads = texts.flat_map(|text| objects(text).unwrap_or_default()).map(|one| WorkloadRef {
-        kind: one.kind,
-        namespace: one.namespace.unwrap_or_else(|| ours.clone()),
-        name: one.name,
-    });
-    let workloads = workloads.collect::<BTreeSet<_>>();
+    let workloads = texts.flat_map(|text| workload_refs(text, ours).unwrap_or_default()).collect::<BTreeSet<_>>();
     let mut wanted = Vec::new();
     for namespace in workloads.iter().map(|workload| &workload.namespace).collect::<BTreeSet<_>>() {
         for (subject, stored) in session.store.list(Some(namespace)).await? {

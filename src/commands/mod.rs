@@ -11,6 +11,7 @@ pub mod check;
 mod check_metrics;
 mod check_rights;
 pub mod commit;
+mod commit_plan;
 mod commit_result;
 pub mod completion;
 pub mod conduct;

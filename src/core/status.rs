@@ -146,6 +146,16 @@ impl Status {
         !self.born_with.is_empty() && self.record.run.as_ref().is_some_and(persisted)
     }
 
+    /// Argo CD, Flux or Helm has deployed the validated values, so there is nothing left to commit.
+    pub fn is_delivered(&self) -> bool {
+        let validated =
+            |run: &Run| matches!(&run.stage, Stage::Ended { ending: Ending::ValidatedWithoutPersistence, .. });
+        self.delivery.is_some()
+            && self.born_with.is_empty()
+            && self.record.given_to_new_pods().is_none()
+            && self.record.run.as_ref().is_some_and(validated)
+    }
+
     /// Whether the last run was rolled back to an earlier run's values, which the template lacks.
     pub fn has_earlier_values(&self) -> bool {
         let rolled_back = |run: &Run| matches!(&run.stage, Stage::Ended { ending: Ending::RolledBack { .. }, .. });

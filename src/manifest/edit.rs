@@ -42,20 +42,6 @@ pub fn read_block(block: &Node) -> Result<Resources, Fault> {
     Ok(have)
 }
 
-/// The values that a patch takes away: it says `null` for them, or for what they belong to.
-pub fn taken_away(container: &Node) -> Vec<Key> {
-    let is_null = |node: Option<&Node>| node.is_some_and(|node| node.value == Value::Null);
-    let block = container.get("resources");
-    let mut gone = Vec::new();
-    for (part, keys) in PARTS {
-        let amounts = block.and_then(|block| block.get(part));
-        let is_gone =
-            |key: &Key| is_null(block) || is_null(amounts) || is_null(amounts.and_then(|a| a.get(name(*key))));
-        gone.extend(keys.into_iter().filter(is_gone));
-    }
-    gone
-}
-
 fn parse(key: Key, text: &str) -> Option<u64> {
     if key.is_cpu() {
         Millicores::parse(text).ok().map(Millicores::get)
@@ -110,6 +96,9 @@ impl Writer<'_> {
     fn block(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, Fault> {
         self.own(&block.value)?;
         if block.value.entries().is_empty() {
+            if block.value.text().is_some() || !block.value.items().is_empty() {
+                return Err(Fault::at(block.value.place, format!("{} is not a map", block.name())));
+            }
             return Ok(vec![self.replace_empty(block, &flow(changes, json))]);
         }
         let mut edits = Vec::new();
@@ -250,8 +239,9 @@ fn is_json(map: &Node, entry: &Entry) -> bool {
 }
 
 /// How far the keys of a block mapping are indented.
-fn column(map: &Node) -> usize {
-    map.entries().first().map_or(0, |entry| entry.key.place.column - 1)
+pub(super) fn column(map: &Node) -> usize {
+    // A key with a tag or an anchor starts further right.
+    map.entries().iter().map(|entry| entry.key.place.column - 1).min().unwrap_or(0)
 }
 
 pub fn word(text: &str, json: bool) -> String {

@@ -234,23 +234,6 @@ fn entry(name: &str, values: Option<&Resources>) -> Json {
     }
 }
 
-/// The containers of a template as a patch names them, in its order and up to the last one with values: kustomize puts
-/// those that a patch names first.
-pub type Named<'a> = Vec<(&'a str, Option<&'a Resources>)>;
-
-/// A patch of its own file for a kustomization. `metadata` names the workload as its manifest does.
-pub fn patch_file(kind: WorkloadKind, name: &str, namespace: Option<&str>, containers: [Named<'_>; 2]) -> String {
-    let metadata = match namespace {
-        Some(namespace) => json!({"name": name, "namespace": namespace}),
-        None => json!({"name": name}),
-    };
-    let [ordinary, init] = containers.map(|named| {
-        let last = named.iter().rposition(|(_, values)| values.is_some()).map_or(0, |at| at + 1);
-        named[..last].iter().map(|(name, values)| entry(name, *values)).collect::<Vec<_>>()
-    });
-    yaml(&part(kind, &metadata, [(LISTS[0], ordinary), (LISTS[1], init)]))
-}
-
 /// The values as text, as people write them.
 fn block(wanted: &Resources) -> Json {
     let mut block = json!({});

@@ -75,7 +75,7 @@ pub fn containers<'a>(found: &Found<'a>) -> Result<Vec<Container<'a>>, Fault> {
 }
 
 /// The same with every init container: of a sidecar a patch says only what it changes.
-pub fn every_container<'a>(found: &Found<'a>) -> Result<Vec<Container<'a>>, Fault> {
+fn every_container<'a>(found: &Found<'a>) -> Result<Vec<Container<'a>>, Fault> {
     let mut node = found.node;
     for (name, path) in [("spec", "spec"), ("template", "spec.template"), ("spec", "spec.template.spec")] {
         let below = field(node, name)?;

@@ -8,6 +8,7 @@ use super::tree::parse;
 use crate::core::advice::Advice;
 use crate::core::recommendation::Recommendation;
 use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::workload::WorkloadRef;
 use crate::source::complaint::{Fault, quote};
 
 /// A recommendation that is to be written into manifests.
@@ -60,6 +61,16 @@ impl Change {
         });
         values.collect::<Vec<_>>().join(", ")
     }
+}
+
+/// The workloads in a text. `namespace` applies to those without one.
+pub fn workload_refs(text: &str, namespace: &str) -> Result<Vec<WorkloadRef>, Fault> {
+    let reference = |found: Found<'_>| WorkloadRef {
+        kind: found.kind,
+        namespace: found.namespace.unwrap_or(namespace).to_owned(),
+        name: found.name.to_owned(),
+    };
+    Ok(parse(text)?.iter().flat_map(workloads).map(reference).collect())
 }
 
 /// Whether the text is what a KRM function is given.
@@ -138,7 +149,7 @@ fn write_one(
 }
 
 /// The edits that give a container of a manifest or of a patch other values.
-pub(super) fn edits(
+fn edits(
     writer: &Writer<'_>,
     workload: &Found<'_>,
     container: &Container<'_>,

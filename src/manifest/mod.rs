@@ -5,10 +5,10 @@
 mod edit;
 pub mod export;
 mod find;
+pub mod gotmpl;
 pub mod inject;
 mod inner;
 pub mod job;
 pub mod kustomization;
-pub mod said;
+pub mod path;
 mod tree;
-pub mod values;

@@ -50,13 +50,20 @@ impl Proof {
         text::fit_middle(&subject, COLUMNS).into_owned()
     }
 
-    /// The whole message. `changes`: a line for each container; `context`: of the kubeconfig.
-    pub fn message(&self, changes: &[String], context: Option<&str>) -> String {
+    /// The whole message. `changes`: one line per container; `context`: the kubeconfig context; `unverified`: why the edit
+    /// was not verified by rendering.
+    pub fn message(&self, changes: &[String], context: Option<&str>, unverified: Option<&str>) -> String {
         let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::clean(context)));
         let proof = format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);
         let end = format!("Validated at {} by {}.", text::time(self.at), self.by);
         let checks = evidence::lines(self.checks).map(|line| format!("- {line}"));
-        let lines = [changes, &[String::new(), proof], &self.steps, &["Checks:".to_owned()], &checks, &[end]].concat();
+        let rendering = unverified.map_or_else(
+            || "The edit was verified by rendering.".to_owned(),
+            |reason| format!("The edit was not verified: {}", text::clean(reason)),
+        );
+        let lines =
+            [changes, &[rendering, String::new(), proof], &self.steps, &["Checks:".to_owned()], &checks, &[end]]
+                .concat();
         let lines = lines.iter().map(|line| text::fold(line, COLUMNS)).collect::<Vec<_>>();
         format!("{}\n\n{}\n", self.subject(), lines.join("\n"))
     }
@@ -91,10 +98,11 @@ mod tests {
         scribe.end(Ending::ValidatedWithoutPersistence, &[]);
         let run = scribe.record.validated().unwrap();
         let proof = Proof::new(&pictures::reference(), &run, &scribe.record, &[]);
-        insta::assert_snapshot!(proof.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod")), @"
+        insta::assert_snapshot!(proof.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod"), None), @"
         Set resources of deployment/payments in shop
 
         app: requests.cpu 20m -> 25m
+        The edit was verified by rendering.
 
         Validated on the running pods by run 1 (3f9a2c01de) in context prod:
         - 10%: 2 pods, passed after 72s

@@ -186,6 +186,7 @@ pub(super) fn verbs(status: &Status, run: &Run) -> Vec<&'static str> {
         (None, false) if status.has_earlier_values() => {
             vec![verb_to_keep(&status.workload, status.delivery), "history"]
         }
+        (None, false) if status.is_delivered() => vec!["history", "rollback"],
         (None, false) => next_verbs(&status.workload, status.delivery, run, &status.operator),
     }
 }

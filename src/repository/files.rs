@@ -1,65 +1,159 @@
-//! The files of a repository, as far as they can say something of a workload. Paths are git's: from the root, with `/`.
+//! The tracked files of a work tree, and pending edits on top of them. Paths are relative to the root, with `/`.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
+use serde_json::Value;
+
+use crate::manifest::gotmpl;
 use crate::manifest::kustomization::NAMES;
+use crate::manifest::path::json_documents;
 
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+/// New file contents, by path.
+pub type Edits = BTreeMap<String, String>;
+
+#[derive(Debug)]
 pub struct Files {
-    texts: BTreeMap<String, String>,
-    /// Every file that git knows.
+    pub root: PathBuf,
     names: BTreeSet<String>,
+    /// The contents of YAML and JSON files.
+    texts: BTreeMap<String, String>,
+    /// Symbolic links that stay inside the work tree, with their targets.
+    links: BTreeMap<String, String>,
 }
 
 impl Files {
-    /// `names`: every file that git knows. Their texts follow with `put`.
-    pub fn new(names: BTreeSet<String>) -> Self {
-        Self { texts: BTreeMap::new(), names }
-    }
-
-    /// Whether a file of this name may be about workloads.
-    pub fn may_matter(name: &str) -> bool {
-        let end = name.rsplit('.').next().unwrap_or_default();
-        ["yaml", "yml", "json"].contains(&end) || is_kustomization(name)
-    }
-
-    /// Whether the text has to be kept: a workload, a patch for its containers or to take it away, or a kustomization.
-    pub fn matters(name: &str, text: &str) -> bool {
-        is_kustomization(name) || ["containers", "initContainers", "$patch"].iter().any(|word| text.contains(word))
-    }
-
-    pub fn put(&mut self, name: &str, text: String) {
-        self.names.insert(name.to_owned());
-        self.texts.insert(name.to_owned(), text);
-    }
-
-    pub fn text(&self, name: &str) -> Option<&str> {
-        self.texts.get(name).map(String::as_str)
+    /// Reads the work tree at `root`. `names`: the files that git tracks.
+    pub fn read(root: &Path, mut names: BTreeSet<String>) -> Self {
+        let (mut texts, mut links) = (BTreeMap::new(), BTreeMap::new());
+        names.retain(|name| {
+            let path = root.join(name);
+            let Ok(metadata) = path.symlink_metadata() else { return false };
+            if metadata.is_symlink() {
+                let target = path.read_link().ok().filter(|target| target.is_relative());
+                let target = target.and_then(|target| join(folder(name), &target.to_string_lossy()));
+                links.extend(target.map(|target| (name.clone(), target)));
+                return links.contains_key(name);
+            }
+            if is_yaml(name) {
+                texts.extend(std::fs::read_to_string(&path).ok().map(|text| (name.clone(), text)));
+            }
+            // A submodule is listed as a directory.
+            metadata.is_file()
+        });
+        Self { root: root.to_owned(), names, texts, links }
     }
 
     pub fn has(&self, name: &str) -> bool {
         self.names.contains(name)
     }
 
-    pub fn names(&self) -> &BTreeSet<String> {
-        &self.names
+    pub fn link(&self, name: &str) -> Option<&str> {
+        self.links.get(name).map(String::as_str)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+    /// The file that `name` is or links to.
+    pub fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
+        self.link(name).unwrap_or(name)
+    }
+
+    /// The files below a directory, at any depth.
+    pub fn under(&self, directory: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let prefix = child(directory, "");
+        self.names.range(prefix.clone()..).map(String::as_str).take_while(move |name| name.starts_with(&prefix))
+    }
+
+    /// The YAML and JSON files with their contents before any edit.
+    pub fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
         self.texts.iter().map(|(name, text)| (name.as_str(), text.as_str()))
     }
+
+    pub fn text(&self, name: &str) -> Option<&str> {
+        self.texts.get(self.resolve(name)).map(String::as_str)
+    }
+
+    /// The kustomization file of a directory.
+    pub fn kustomization(&self, directory: &str) -> Option<String> {
+        NAMES.iter().map(|name| child(directory, name)).find(|file| self.has(file))
+    }
+
+    pub fn is_chart(&self, directory: &str) -> bool {
+        self.has(&child(directory, "Chart.yaml"))
+    }
+
+    /// The directory of the innermost chart that contains a file.
+    pub fn chart_of<'a>(&self, mut path: &'a str) -> Option<&'a str> {
+        while !path.is_empty() {
+            path = folder(path);
+            if self.is_chart(path) {
+                return Some(path);
+            }
+        }
+        None
+    }
+}
+
+/// The files as they would be after some edits.
+#[derive(Clone, Copy, Debug)]
+pub struct Snapshot<'a> {
+    pub files: &'a Files,
+    pub edits: &'a Edits,
+}
+
+impl<'a> Snapshot<'a> {
+    pub fn has(&self, name: &str) -> bool {
+        self.files.has(name) || self.edits.contains_key(name)
+    }
+
+    pub fn text(&self, name: &str) -> Option<Cow<'a, str>> {
+        let name = self.files.resolve(name);
+        let known = self.edits.get(name).map(String::as_str).or_else(|| self.files.text(name));
+        let on_disk = || std::fs::read_to_string(self.files.root.join(name)).ok().map(Cow::Owned);
+        known.map(Cow::Borrowed).or_else(|| self.files.has(name).then(on_disk).flatten())
+    }
+
+    /// The text of a file with template actions masked.
+    pub fn yaml(&self, name: &str) -> Cow<'a, str> {
+        let text = self.text(name).unwrap_or_default();
+        if is_template(name) { Cow::Owned(gotmpl::masked(&text)) } else { text }
+    }
+
+    pub fn documents(&self, name: &str) -> Vec<Value> {
+        json_documents(&self.yaml(name))
+    }
+}
+
+fn extension(name: &str) -> &str {
+    name.rsplit('.').next().unwrap_or_default()
+}
+
+pub fn is_yaml(name: &str) -> bool {
+    ["yaml", "yml", "json"].contains(&extension(name)) || is_template(name) || is_kustomization(name)
+}
+
+pub fn is_template(name: &str) -> bool {
+    extension(name) == "gotmpl"
 }
 
 pub fn is_kustomization(name: &str) -> bool {
-    NAMES.contains(&name.rsplit('/').next().unwrap_or_default())
+    NAMES.contains(&base_name(name))
 }
 
-/// The folder of a file; empty for the root.
+pub fn base_name(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or_default()
+}
+
+/// The directory of a file; empty for the root.
 pub fn folder(name: &str) -> &str {
     name.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
-/// A path that is written in a file of `folder`, from the root; `None` where it leaves the repository.
+pub fn child(directory: &str, name: &str) -> String {
+    if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") }
+}
+
+/// Resolves a path relative to `folder`; `None` if it leaves the repository.
 pub fn join(folder: &str, path: &str) -> Option<String> {
     let mut keys = folder.split('/').filter(|key| !key.is_empty()).collect::<Vec<_>>();
     for key in path.split('/') {

@@ -56,8 +56,20 @@ impl Git {
         Some(name.trim().to_owned())
     }
 
-    /// Those of the files that are not as in the last commit, or not known to git.
-    pub async fn touched(&self, files: &BTreeSet<&str>) -> Result<Vec<String>, GitError> {
+    /// The default branch of `origin`, if the clone knows it.
+    pub async fn default_branch(&self) -> Option<String> {
+        let name = self.ask("symbolic-ref", &["--quiet", "--short", "refs/remotes/origin/HEAD"]).await.ok()?;
+        Some(name.trim().strip_prefix("origin/")?.to_owned())
+    }
+
+    /// The URLs of the remotes. They may contain credentials.
+    pub async fn remotes(&self) -> Vec<String> {
+        let listed = self.ask("config", &["--get-regexp", r"^remote\..*\.url$"]).await.unwrap_or_default();
+        listed.lines().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
+    }
+
+    /// The files among `files` that are modified or untracked.
+    pub async fn dirty(&self, files: &BTreeSet<&str>) -> Result<Vec<String>, GitError> {
         let options = ["--porcelain", "-z", "--no-renames", "--untracked-files=all"];
         // Two letters say how, then comes the name.
         let changed = self.run("status", &options, files.iter().copied(), "").await?;

@@ -1,109 +1,173 @@
-//! Manifests in a git work tree: which files make a workload (`workloads.rs`), where its values go (`place.rs`), what is
-//! remembered of charts (`remembered.rs`), and the `git` program (`git.rs`).
+//! Resource changes in a git work tree: `discovery/` finds the source of a workload, `edit/` finds and verifies the edit,
+//! `render/` runs kustomize and Helm on a scratch copy, and `git.rs` commits.
 //!
-//! All but the last are pure: files in, new files out. Nothing here knows a cluster.
+//! Only `git.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+mod discovery;
+mod edit;
+pub mod error;
 pub mod files;
 pub mod git;
-pub mod place;
-pub mod remembered;
-pub mod workloads;
+mod json;
+pub mod live;
+mod remembered;
+mod render;
 
-use self::files::Files;
-use self::place::{Placed, Unplaced, place, place_in_values, unreadable};
+use self::discovery::catalog::Catalog;
+use self::discovery::select::Lookup;
+pub use self::edit::search::Placement;
+use self::edit::search::{Generators, place};
+use self::error::PlacementError;
+use self::files::{Edits, Files, Snapshot};
+use self::live::LiveSource;
 use self::remembered::{Chart, FILE, Remembered};
-use self::workloads::Workloads;
+pub use self::render::Renderer;
+pub use self::render::tool::Tools;
 use crate::core::resources::ContainerResources;
 use crate::core::workload::WorkloadRef;
 
-/// The files of a work tree, and what they make.
-#[derive(Clone, Debug)]
+/// A work tree with the edits planned so far. Its methods block while renderers run.
+#[derive(Debug)]
 pub struct Repository {
-    files: Files,
-    workloads: Workloads,
-    remembered: Remembered,
+    catalog: Catalog,
+    generators: Generators,
+    edits: Edits,
 }
 
-/// What a person says about where the values go. Paths are git's.
+/// The user's choice of location. Paths are relative to the root.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Choice {
-    /// A manifest, a patch, a kustomization or its folder.
+    /// A manifest, a patch, a kustomization or a directory.
     pub file: Option<String>,
-    /// The values of a chart.
     pub values_file: Option<String>,
     /// By container, such as `web.resources`.
     pub values_paths: BTreeMap<String, String>,
+    /// Accept an edit that also changes other environments, or the resources of other containers.
+    pub allow_shared: bool,
+    /// Refuse an edit that is not verified by rendering.
+    pub strict: bool,
+}
+
+impl Choice {
+    fn path(&self) -> Option<&str> {
+        self.values_file.as_deref().or(self.file.as_deref())
+    }
 }
 
 impl Repository {
-    /// `names`: every file that git knows; `read` gives the text of one.
-    pub fn new(
-        names: BTreeSet<String>,
-        choice: &Choice,
-        read: impl Fn(&str) -> Option<String>,
-    ) -> Result<Self, Unplaced> {
-        let mut files = Files::new(names);
-        for name in files.names().clone().iter().filter(|name| Files::may_matter(name)) {
-            if let Some(text) = read(name).filter(|text| Files::matters(name, text)) {
-                files.put(name, text);
-            }
-        }
-        let memory = files.has(FILE).then(|| read(FILE)).flatten().unwrap_or_default();
-        let remembered = Remembered::read(&memory).map_err(|fault| unreadable(fault, FILE, &memory))?;
-        if files.has(FILE) {
-            files.put(FILE, memory);
-        }
-        let charts = remembered.charts.iter().map(|chart| &chart.values_file).chain(&choice.values_file);
-        for name in charts.filter(|name| files.has(name)).cloned().collect::<Vec<_>>() {
-            if let Some(text) = read(&name) {
-                files.put(&name, text);
-            }
-        }
-        let workloads = Workloads::of(&files);
-        Ok(Self { files, workloads, remembered })
+    /// `remotes`: the URLs of the git remotes.
+    pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
+        let edits = Edits::new();
+        let generators = Generators::scan(Snapshot { files: &files, edits: &edits });
+        Self { catalog: Catalog::new(files, renderer, remotes), generators, edits }
     }
 
-    /// The files in which the workload has the values. Changes nothing.
+    fn snapshot(&self) -> Snapshot<'_> {
+        Snapshot { files: &self.catalog.files, edits: &self.edits }
+    }
+
+    /// The edit that gives the workload the `wanted` resources.
     pub fn place(
         &self,
         workload: &WorkloadRef,
+        live: &LiveSource,
         wanted: &ContainerResources,
         choice: &Choice,
-    ) -> Result<Placed, Unplaced> {
-        let known = self.remembered.chart(workload);
-        let Some(chart) = chart(workload, known, choice) else {
-            return place(&self.files, &self.workloads, workload, wanted, choice.file.as_deref());
+    ) -> Result<Placement, PlacementError> {
+        self.catalog.renderer.trim();
+        let text = self.snapshot().text(FILE);
+        let remembered = Remembered::read(text.as_deref().unwrap_or_default());
+        let remembered =
+            remembered.map_err(|fault| PlacementError::uneditable(fault, FILE, text.as_deref().unwrap_or_default()))?;
+        let mut entry = Chart {
+            namespace: workload.namespace.clone(),
+            workload: workload.to_string(),
+            cluster: Some(live.cluster.clone()),
+            owner: live.owner().map(|owner| owner.to_string()),
+            ..Chart::default()
         };
-        let mut placed = place_in_values(&self.files, workload, wanted, &chart)?;
-        if known != Some(&chart) && !placed.changes.is_empty() {
-            placed.files.insert(FILE.to_owned(), self.remembered.clone().with(chart));
+        let known = remembered.chart(&entry).cloned();
+        let search = |choice: &Choice| self.search(workload, live, wanted, choice);
+        let at = |chart: &Chart| {
+            let (values_file, values_paths) = (Some(chart.values_file.clone()), chart.values_paths.clone());
+            search(&Choice { values_file, values_paths, ..choice.clone() })
+        };
+        let placement = match (&choice.values_file, known.as_ref().filter(|_| choice.file.is_none())) {
+            (Some(file), known) => {
+                entry.values_file.clone_from(file);
+                let earlier = known.filter(|known| known.values_file == *file).map(|known| known.values_paths.clone());
+                entry.values_paths = earlier.into_iter().flatten().chain(choice.values_paths.clone()).collect();
+                let mut placement = at(&entry)?;
+                if known != Some(&entry) && !placement.changes.is_empty() {
+                    placement.before.extend(text.map(|text| (FILE.to_owned(), text.into_owned())));
+                    placement.files.insert(FILE.to_owned(), remembered.with(entry));
+                }
+                placement
+            }
+            (None, None) => search(choice)?,
+            (None, Some(known)) if known.cluster.is_some() => {
+                at(known).or_else(|error| search(choice).map_err(|_| error))?
+            }
+            // An entry without an environment may be another cluster's, so it never breaks a tie.
+            (None, Some(known)) => match search(choice) {
+                Err(error @ PlacementError::Ambiguous { .. }) => return Err(error),
+                Ok(found)
+                    if found.files.contains_key(&known.values_file)
+                        || entry.owner.is_some()
+                        || live.release.is_some() =>
+                {
+                    found
+                }
+                _ => unscoped(at(known)?, live),
+            },
+        };
+        match placement.unverified {
+            Some(reason) if choice.strict => Err(PlacementError::Unverified { workload: workload.clone(), reason }),
+            _ => Ok(placement),
         }
-        Ok(placed)
     }
 
-    pub fn text(&self, file: &str) -> Option<&str> {
-        self.files.text(file)
+    /// Prefers an edit that changes nothing else, even with `--allow-shared`.
+    fn search(
+        &self,
+        workload: &WorkloadRef,
+        live: &LiveSource,
+        wanted: &ContainerResources,
+        choice: &Choice,
+    ) -> Result<Placement, PlacementError> {
+        let search = |choice: &Choice| {
+            let lookup = Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, choice };
+            place(lookup, &self.generators, wanted)
+        };
+        search(&Choice { allow_shared: false, ..choice.clone() })
+            .or_else(|error| if choice.allow_shared { search(choice) } else { Err(error) })
     }
 
-    /// Takes in what a file has now.
-    pub fn put(&mut self, file: &str, text: String) {
-        if file == FILE {
-            // Our own text, unless a hook has changed it: then the next command says what is wrong with it.
-            self.remembered = Remembered::read(&text).unwrap_or_default();
-        }
-        self.files.put(file, text);
+    /// Makes later placements build on these file contents.
+    pub fn apply(&mut self, edits: Edits) {
+        self.edits.extend(edits);
+    }
+
+    /// Discards everything that was applied.
+    pub fn reset(&mut self) {
+        self.edits.clear();
+    }
+
+    /// The number of renders so far.
+    pub fn renders(&self) -> usize {
+        self.catalog.renderer.runs()
     }
 }
 
-/// Where the chart of the workload has its values, as it was said now or before.
-fn chart(workload: &WorkloadRef, known: Option<&Chart>, choice: &Choice) -> Option<Chart> {
-    let Some(values_file) = choice.values_file.clone() else {
-        return known.filter(|_| choice.file.is_none()).cloned();
-    };
-    let known = known.filter(|chart| chart.values_file == values_file);
-    let mut values_paths = known.map(|chart| chart.values_paths.clone()).unwrap_or_default();
-    values_paths.extend(choice.values_paths.clone());
-    Some(Chart { namespace: workload.namespace.clone(), workload: workload.to_string(), values_file, values_paths })
+/// Marks a placement whose environment nothing in the cluster confirms.
+fn unscoped(mut placement: Placement, live: &LiveSource) -> Placement {
+    if live.owner().is_none() && live.release.is_none() {
+        placement.unverified.get_or_insert_with(|| format!("the entry in {FILE} names no cluster"));
+    }
+    placement
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,22 +1,20 @@
-//! `.kapr.yaml` at the root of a repository: where the values of workloads go that a chart makes. No manifest tells it, so
-//! a person said it once.
+//! `.kapr.yaml` at the root of a repository: the values files and paths that were given on the command line.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::workload::WorkloadRef;
 use crate::source::complaint::Fault;
 use crate::source::text::{Document, documents};
 
 pub const FILE: &str = ".kapr.yaml";
 
-const HEAD: &str = "# Where `kubectl kapr commit` writes the resources of workloads that a chart makes.\n";
+const HEADER: &str = "# The Helm values that `kubectl kapr commit` edits, by workload and environment.\n";
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Remembered {
-    /// Sorted by namespace and workload.
+    /// Sorted by namespace, workload and environment.
     #[serde(default)]
     pub charts: Vec<Chart>,
 }
@@ -27,7 +25,13 @@ pub struct Chart {
     pub namespace: String,
     /// `deployment/web`.
     pub workload: String,
-    /// From the root of the repository.
+    /// The UID of the `kube-system` namespace or, if that is not readable, of the workload. Older entries have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+    /// `Application web-prod`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// Relative to the root of the repository.
     pub values_file: String,
     /// By container, such as `web.resources`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -39,23 +43,29 @@ impl Remembered {
         documents(text).first().map_or_else(|| Ok(Self::default()), Document::read)
     }
 
-    pub fn chart(&self, workload: &WorkloadRef) -> Option<&Chart> {
-        self.charts.iter().find(|chart| chart.is_of(workload))
+    /// The entry for the workload and environment of `key`, or else one for the workload without an environment.
+    pub fn chart(&self, key: &Chart) -> Option<&Chart> {
+        let exact = self.charts.iter().find(|chart| chart.id() == key.id());
+        exact.or_else(|| self.charts.iter().find(|chart| chart.is_unscoped_entry_for(key)))
     }
 
-    /// The text with this chart in it, in the place of what was known of its workload.
+    /// The text of the file with this entry added or replaced.
     pub fn with(mut self, chart: Chart) -> String {
-        let order = |chart: &Chart| (chart.namespace.clone(), chart.workload.clone());
-        self.charts.retain(|known| order(known) != order(&chart));
+        let is_upgraded = |known: &Chart| known.is_unscoped_entry_for(&chart) && known.values_file == chart.values_file;
+        self.charts.retain(|known| known.id() != chart.id() && !is_upgraded(known));
         self.charts.push(chart);
-        self.charts.sort_by_key(order);
-        let text = serde_saphyr::to_string(&self).expect("text in lists and maps is always YAML");
-        format!("{HEAD}{text}")
+        self.charts.sort_by(|one, other| one.id().cmp(&other.id()));
+        let text = serde_saphyr::to_string(&self).expect("lists and maps of strings always serialize");
+        format!("{HEADER}{text}")
     }
 }
 
 impl Chart {
-    fn is_of(&self, workload: &WorkloadRef) -> bool {
-        self.namespace == workload.namespace && self.workload == workload.to_string()
+    fn id(&self) -> (&str, &str, Option<&str>, Option<&str>) {
+        (&self.namespace, &self.workload, self.cluster.as_deref(), self.owner.as_deref())
+    }
+
+    fn is_unscoped_entry_for(&self, key: &Self) -> bool {
+        self.id() == (&key.namespace, &key.workload, None, None)
     }
 }

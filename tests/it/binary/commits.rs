@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::process::{Cluster, Desk, Ended};
 
@@ -153,7 +153,7 @@ async fn twenty_workloads_are_twenty_commits_that_revert_alone() {
         }
         let again = commit(&desk, &tree.root, &[]);
         assert_eq!((again.code, tree.commits()), (Some(0), 1 + WORKLOADS), "{again:?}");
-        assert!(again.stderr.contains("git has the proven values already"), "{again:?}");
+        assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
     }
     let piped = desk.command(&["inject", "--proven", "-f", "single/apps/shop-3.yaml"]).output().unwrap();
     assert_eq!(documents(&Ended::from(piped).stdout).1, ["150m"]);
@@ -192,7 +192,7 @@ async fn what_git_refuses_leaves_everything_as_it_was() {
     // Changes of somebody else in the same file.
     let tree = Tree::new(&desk, "dirty", &[("web.yaml", &old)]);
     tree.put("web.yaml", &format!("{old}# mine\n"));
-    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has changes that are not committed"]);
+    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
     assert_eq!((tree.text("web.yaml"), tree.commits()), (format!("{old}# mine\n"), 1));
 
     // A repository without commits, and no repository at all.
@@ -202,10 +202,9 @@ async fn what_git_refuses_leaves_everything_as_it_was() {
     let tree = Tree { root };
     tree.git(&["init", "--quiet"]);
     tree.put("web.yaml", &old);
-    commit(&desk, &tree.root, &["deploy/web", "--yes"])
-        .refused(7, &["no file that git knows here makes deployment/web"]);
+    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
     tree.git(&["add", "web.yaml"]);
-    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has changes that are not committed"]);
+    commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
     assert_eq!(tree.status(), "A  web.yaml\n");
 }
 
@@ -244,8 +243,7 @@ async fn repositories_as_people_have_them() {
         "inner",
     ]);
     outer.git(&["commit", "--quiet", "--message=inner"]);
-    commit(&desk, &outer.root, &["deploy/web", "--yes"])
-        .refused(7, &["no file that git knows here makes deployment/web"]);
+    commit(&desk, &outer.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
 
     // New files: a patch for an overlay, and what is remembered of a chart.
     let files = [
@@ -265,7 +263,58 @@ async fn repositories_as_people_have_them() {
     assert_eq!(tree.git(&["show", "--format=", "--name-only"]), ".kapr.yaml\nchart/values.yaml\n");
     assert_eq!(tree.text("chart/values.yaml"), "web:\n  resources: {requests: {cpu: 150m}}\n");
     let again = commit(&desk, &tree.root, &["deploy/web"]);
-    assert!(again.stderr.contains("git has the proven values already"), "{again:?}");
+    assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_branch_is_merged_through_adopt() {
+    let desk = Desk::new();
+    let cluster = proven(&desk, &["web".to_owned()]).await;
+    let patch = async |body: Value| {
+        let path = "/apis/apps/v1/namespaces/shop/deployments/web";
+        cluster.sandbox.request("PATCH", path, "application/json-patch+json", body.to_string().into()).await.unwrap();
+    };
+    patch(json!([{"op": "add", "path": "/metadata/labels", "value": {"kustomize.toolkit.fluxcd.io/name": "apps"}}]))
+        .await;
+    let tree = Tree::new(&desk, "topic", &[("web.yaml", &manifest("web"))]);
+    tree.git(&["switch", "--quiet", "--create", "resize"]);
+
+    // Neither the cluster nor the repository has the Kustomization.
+    let reason = "the source of Kustomization apps was not found";
+    commit(&desk, &tree.root, &["deploy/web", "--yes", "--strict"]).refused(7, &[reason, "app: requests.cpu=150m"]);
+    assert_eq!((tree.commits(), tree.status()), (1, String::new()));
+    let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    for words in [&format!("not verified: {reason}"), "next  git push -u origin resize\n", "-n shop -- MERGE-COMMAND\n"]
+    {
+        assert!(done.stderr.contains(words), "{done:?}");
+    }
+    assert!(tree.git(&["log", "-1", "--format=%B"]).contains("The edit was not verified: the source of"));
+
+    let advises_commit = || desk.run(&["status", "deploy/web", "-n", "shop"]).stdout.contains("kapr commit");
+    assert!(advises_commit());
+    patch(
+        json!([{"op": "replace", "path": "/spec/template/spec/containers/0/resources/requests/cpu", "value": "150m"}]),
+    )
+    .await;
+    assert!(!advises_commit());
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupt_during_a_render_leaves_nothing_behind() {
+    let desk = Desk::new();
+    let _cluster = proven(&desk, &["web".to_owned()]).await;
+    let tree =
+        Tree::new(&desk, "tree", &[("web.yaml", &manifest("web")), ("kustomization.yaml", "resources: [web.yaml]\n")]);
+    let [bin, scratch] = ["bin", "scratch"].map(|name| desk.dir.path().join(name));
+    [&bin, &scratch].into_iter().try_for_each(std::fs::create_dir).unwrap();
+    desk.put("bin/kubectl", "#!/bin/sh\nkill -INT $PPID\nexec tail -f /dev/null\n");
+    make_executable(&bin.join("kubectl"));
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
+    let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
+    Ended::from(command.envs(GIT).env("PATH", path).env("TMPDIR", &scratch).output().unwrap())
+        .refused(130, &["interrupted"]);
+    assert_eq!((tree.commits(), tree.status(), scratch.read_dir().unwrap().count()), (1, String::new(), 0));
 }
 
 #[cfg(unix)]

@@ -48,6 +48,15 @@ impl Repository {
         repository
     }
 
+    fn clone_on_branch(&self, branch: &str) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let clone = Self { path: folder.path().to_owned(), _folder: folder };
+        let identity = ["-c", "user.name=ci", "-c", "user.email=ci@example.com"];
+        clone.git(&[&["clone", "-q"], &identity[..], &[self.path.to_str().unwrap(), "."]].concat());
+        clone.git(&["switch", "-qc", branch]);
+        clone
+    }
+
     fn git(&self, args: &[&str]) -> String {
         let mut git = Command::new("git");
         git.arg("-C").arg(&self.path).env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_CONFIG_NOSYSTEM", "1");
@@ -147,10 +156,16 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
     validate(&place);
     let refused = place.spawn(&["adopt", "deployment/web-deployment", "--yes"]).end().expect(7);
     assert!(refused.stderr.contains("would revert the template to the one in git"), "{refused:?}");
-    place.spawn(&["commit", "--repo", path, "--yes"]).end().expect(0);
-    assert_eq!(repository.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "one commit for each workload");
+    // The pull request recipe of docs/manifests.md.
+    let clone = repository.clone_on_branch("resize");
+    let committed =
+        place.spawn(&["commit", "--repo", clone.path.to_str().unwrap(), "--strict", "--yes"]).end().expect(0);
+    assert!(committed.stderr.contains("-- MERGE-COMMAND"), "{committed:?}");
+    assert_eq!(clone.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "one commit for each workload");
+    clone.git(&["push", "-qu", "origin", "resize"]);
     let script = std::env::var("KAPR_KUBE_DIR").unwrap() + "/cluster";
-    adopt(&place, &[&script, "deliver", path, "--dir", place.dir()]);
+    let merge = r#"git -C "$1" merge -q resize && "$0" deliver "$1" --dir "$2""#;
+    adopt(&place, &["sh", "-c", merge, &script, path, place.dir()]);
     wait_for_sync("the sync of the validated values");
     assert_eq!(restarts_by_uid(&place), before);
     assert_cpu(&place, "25m");

@@ -1,0 +1,88 @@
+//! The search of `commit` for 10 and 100 workloads in a repository of 10,000 files. Needs kubectl and helm.
+//!
+//!     benches/run commit
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::path::Path;
+use std::time::Instant;
+
+use kapr::core::workload::{WorkloadKind, WorkloadRef};
+use kapr::repository::files::Files;
+use kapr::repository::live::LiveSource;
+use kapr::repository::{Choice, Renderer, Repository, Tools};
+use serde_json::json;
+
+/// Each service has ten files.
+const SERVICES: usize = 1_000;
+
+fn deployment(name: &str, resources: &str) -> String {
+    format!(
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata:\n  name: {name}\nspec:\n  template:\n    spec:\n      containers:\n      \
+         - name: app\n        resources: {resources}\n"
+    )
+}
+
+/// Even services are kustomizations and odd ones are charts, each with a test and a production Application.
+fn service(index: usize) -> Vec<(String, String)> {
+    let (name, block) = (format!("service-{index}"), "{requests: {cpu: 100m}}");
+    let is_chart = index % 2 == 1;
+    let mut files = if is_chart {
+        vec![
+            ("Chart.yaml".to_owned(), format!("apiVersion: v2\nname: {name}\nversion: 1.0.0\n")),
+            ("templates/web.yaml".to_owned(), deployment(&name, "{{ toJson .Values.resources }}")),
+        ]
+    } else {
+        vec![
+            ("base/kustomization.yaml".to_owned(), "resources: [web.yaml]\n".to_owned()),
+            ("base/web.yaml".to_owned(), deployment(&name, block)),
+        ]
+    };
+    for environment in ["test", "prod"] {
+        let source = if is_chart {
+            files.push((format!("values-{environment}.yaml"), format!("resources: {block}\n")));
+            format!("{{path: {name}, helm: {{valueFiles: [values-{environment}.yaml]}}}}")
+        } else {
+            files.push((format!("{environment}/kustomization.yaml"), "resources: [../base]\n".to_owned()));
+            format!("{{path: {name}/{environment}}}")
+        };
+        let application = format!(
+            "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {{name: {name}-{environment}}}\nspec:\n  source: {source}\n"
+        );
+        files.push((format!("../argo/{name}-{environment}.yaml"), application));
+    }
+    files.extend((0..4).map(|n| (format!("docs/{n}.yaml"), format!("note: {n}\n"))));
+    files.into_iter().filter_map(|(file, text)| Some((kapr::repository::files::join(&name, &file)?, text))).collect()
+}
+
+fn measure(root: &Path, names: &BTreeSet<String>, workloads: usize) -> anyhow::Result<()> {
+    let started = Instant::now();
+    let mut repository = Repository::new(Files::read(root, names.clone()), Renderer::new(Tools::default())?, &[]);
+    let indexed = started.elapsed();
+    let wanted = kapr::source::set::parse_all(&["app=requests.cpu=250m".to_owned()])?;
+    for name in (0..workloads).map(|index| format!("service-{index}")) {
+        let annotations = json!({"argocd.argoproj.io/tracking-id": format!("{name}-prod:apps/Deployment:shop/{name}")});
+        let live = LiveSource { workload: json!({"metadata": {"annotations": annotations}}), ..LiveSource::default() };
+        let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name };
+        let placement = repository.place(&workload, &live, &wanted, &Choice { strict: true, ..Choice::default() })?;
+        anyhow::ensure!(placement.files.keys().any(|file| file.contains("prod")), "{workload} was not edited");
+        repository.apply(placement.files);
+    }
+    let (files, renders, total) = (names.len(), repository.renders(), started.elapsed());
+    writeln!(
+        std::io::stdout(),
+        "{workloads} workloads, {files} files: {renders} renders, {total:.1?} (index {indexed:.1?})"
+    )?;
+    Ok(())
+}
+
+fn main() -> anyhow::Result<()> {
+    let (root, mut names) = (tempfile::tempdir()?, BTreeSet::new());
+    for (file, text) in (0..SERVICES).flat_map(service) {
+        let path = root.path().join(&file);
+        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::fs::write(path, text)?;
+        names.insert(file);
+    }
+    [10, 100].into_iter().try_for_each(|workloads| measure(root.path(), &names, workloads))
+}

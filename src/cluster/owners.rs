@@ -1,0 +1,57 @@
+//! Best-effort reads that locate a workload's source: Argo CD and Flux objects, and Helm's release Secret. A missing
+//! permission or kind is not an error, because the repository can usually stand in for them.
+
+use std::io::Read as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use flate2::read::GzDecoder;
+use k8s_openapi::api::core::v1::{Namespace, Secret};
+use kube::Api;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMeta};
+use serde_json::{Value, json};
+
+use super::connect::Connection;
+
+/// The largest decompressed release that is read.
+const MAX_RELEASE_BYTES: u64 = 64 << 20;
+
+/// A custom resource as JSON. Without a namespace it is looked up in `argocd`, then in all namespaces.
+pub async fn object(
+    connection: &Connection,
+    [group, version, kind]: [&str; 3],
+    namespace: Option<&str>,
+    name: &str,
+) -> Option<Value> {
+    let (client, resource) = (&connection.read, ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)));
+    let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace.unwrap_or("argocd"), &resource);
+    let mut found = api.get_opt(name).await.ok().flatten();
+    if found.is_none() && namespace.is_none() {
+        let named = ListParams::default().fields(&format!("metadata.name={name}"));
+        let mut all = Api::<DynamicObject>::all_with(client.clone(), &resource).list(&named).await.ok()?.items;
+        found = all.pop().filter(|_| all.is_empty());
+    }
+    found.map(|found| {
+        json!(DynamicObject {
+            types: Some(TypeMeta { api_version: resource.api_version, kind: resource.kind }),
+            ..found
+        })
+    })
+}
+
+/// The chart and values of a deployed Helm release. They may contain secrets: never show or store them.
+pub async fn helm_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {
+    let deployed = ListParams::default().labels(&format!("owner=helm,name={name},status=deployed"));
+    let secrets = Api::<Secret>::namespaced(connection.read.clone(), namespace).list(&deployed).await.ok()?;
+    let revision = |secret: &Secret| secret.metadata.labels.as_ref()?.get("version")?.parse::<u64>().ok();
+    let compressed = STANDARD.decode(&secrets.items.into_iter().max_by_key(revision)?.data?.get("release")?.0).ok()?;
+    let mut text = String::new();
+    GzDecoder::new(compressed.as_slice()).take(MAX_RELEASE_BYTES).read_to_string(&mut text).ok()?;
+    let mut release = serde_json::from_str::<Value>(&text).ok()?;
+    Some(json!({"chart": release.get_mut("chart")?.take(), "config": release["config"]}))
+}
+
+/// The UID of the `kube-system` namespace, which is the conventional ID of a cluster.
+pub async fn cluster_id(connection: &Connection) -> Option<String> {
+    Api::<Namespace>::all(connection.read.clone()).get_opt("kube-system").await.ok()??.metadata.uid
+}

@@ -1,0 +1,47 @@
+//! Helmfile's `*.gotmpl` values files. Templates are never evaluated: they are masked, so that the plain lines parse as
+//! YAML at unchanged byte offsets.
+
+use std::ops::Range;
+
+use super::inject::apply;
+use super::path::{self, Segment, Shape};
+use crate::core::resources::Resources;
+use crate::source::complaint::Fault;
+
+/// The start of the text that replaces an inline action.
+pub const PLACEHOLDER: &str = "zzzz";
+
+/// The text without its template actions, and the byte ranges that depend on them.
+fn mask(text: &str) -> (String, Vec<Range<usize>>) {
+    let (mut masked, mut templated, mut blocks) = (String::with_capacity(text.len()), Vec::new(), Vec::new());
+    while let Some(start) = text[masked.len()..].find("{{").map(|at| at + masked.len()) {
+        let end = text[start..].find("}}").map_or(text.len(), |at| start + at + 2);
+        masked.push_str(&text[masked.len()..start]);
+        let starts_line = masked.rsplit('\n').next().is_some_and(|line| line.trim().is_empty());
+        let ends_line = text[end..].split('\n').next().is_some_and(|rest| rest.trim().is_empty());
+        let filler = if starts_line && ends_line { " " } else { "z" };
+        masked.push_str(&filler.repeat(end - start));
+        match text[start..end].trim_matches(['{', '}', '-', ' ']).split_whitespace().next() {
+            Some("if" | "range" | "with" | "define") => blocks.push(start),
+            Some("end") => templated.extend(blocks.pop().map(|open| open..end)),
+            _ => templated.push(start..end),
+        }
+    }
+    masked.push_str(&text[masked.len()..]);
+    (masked, templated)
+}
+
+pub fn masked(text: &str) -> String {
+    mask(text).0
+}
+
+/// Like [`path::set`], but fails if the edit touches an action or lies in a conditional or a loop.
+pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, Fault> {
+    let (masked, templated) = mask(text);
+    let edits = path::edits(&masked, path, shape, values)?;
+    let overlaps = |bytes: &Range<usize>| templated.iter().any(|one| one.start < bytes.end && bytes.start < one.end);
+    if edits.iter().any(|edit| overlaps(&edit.bytes)) {
+        return Err(Fault { place: None, text: format!("{} is set by a template action", path::dotted(path)) });
+    }
+    Ok(apply(text, edits))
+}

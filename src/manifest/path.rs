@@ -1,0 +1,199 @@
+//! Edits at a path in a YAML file. A path can lead through lists and into YAML embedded in a block scalar, such as an
+//! inline patch or the `helm.values` of an Argo CD Application.
+
+use std::fmt::Write as _;
+
+use serde_json::Value as Json;
+use serde_saphyr::DuplicateKeyPolicy;
+
+use super::edit::{Edit, Writer, block_below, column, newline, speaks_json, word};
+use super::inject::apply;
+use super::inner::Inner;
+use super::tree::{Node, Quotes, Value, parse};
+use crate::core::resources::{Key, Resources};
+use crate::source::complaint::{Fault, quote};
+use crate::source::text::documents;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Segment {
+    /// A document of the file or, after the first segment, of a block scalar.
+    Document(usize),
+    Key(String),
+    Index(usize),
+}
+
+/// The kind of node at the end of a path.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Shape {
+    /// A container, which has or gets a `resources` field.
+    Container,
+    /// A map of `requests` and `limits`.
+    Block,
+    /// A single quantity, such as `cpuRequest`.
+    Quantity(Key),
+}
+
+/// Parses `web.resources` or `services[1].resources`.
+pub fn segments(path: &str) -> Vec<Segment> {
+    let segment = |part: &str| match part.strip_suffix(']').and_then(|index| index.parse().ok()) {
+        Some(index) => Segment::Index(index),
+        None => Segment::Key(part.to_owned()),
+    };
+    path.split(['.', '[']).filter(|part| !part.is_empty()).map(segment).collect()
+}
+
+/// The inverse of [`segments`]. Documents are omitted.
+pub fn dotted(path: &[Segment]) -> String {
+    path.iter().fold(String::new(), |mut text, segment| {
+        let _ = match segment {
+            Segment::Document(_) => Ok(()),
+            Segment::Key(key) => write!(text, "{}{key}", if text.is_empty() { "" } else { "." }),
+            Segment::Index(index) => write!(text, "[{index}]"),
+        };
+        text
+    })
+}
+
+/// Each document as JSON, indexed like [`Segment::Document`], with aliases resolved. An invalid document is `null`.
+pub fn json_documents(text: &str) -> Vec<Json> {
+    let read = |text| {
+        let most = usize::MAX;
+        let budget = serde_saphyr::budget! {
+            max_depth: 200, max_events: most, max_nodes: most, max_total_scalar_bytes: most, enforce_alias_anchor_ratio: false,
+        };
+        let options = serde_saphyr::options! {
+            budget: budget, with_snippet: false, strict_booleans: true, duplicate_keys: DuplicateKeyPolicy::LastWins,
+        };
+        serde_saphyr::from_str_with_options(text, options).unwrap_or_default()
+    };
+    documents(text).iter().map(|document| read(document.text)).collect()
+}
+
+/// The edits that write `values` at `path`, which starts with a document. Missing maps are created.
+pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, Fault> {
+    let missing = || Fault { place: None, text: format!("{} does not exist", dotted(path)) };
+    let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
+    let parsed = parse(text)?;
+    let range = documents(text).get(*index).map(|piece| piece.start..=piece.start + piece.text.len());
+    let document = range.and_then(|range| parsed.iter().find(|document| range.contains(&document.root.bytes.start)));
+    // Only the keys after the last list or block scalar can be created.
+    let fixed = path.iter().rposition(|segment| !matches!(segment, Segment::Key(_))).map_or(0, |at| at + 1);
+    let fixed = if shape == Shape::Container { path.len() } else { fixed };
+    let keys = path[fixed..].iter().map(|segment| dotted(std::slice::from_ref(segment))).collect::<Vec<_>>();
+    let keys = keys.iter().map(String::as_str).collect::<Vec<_>>();
+    let Some(document) = document.filter(|one| one.root.value != Value::Null && !one.root.is_empty_map()) else {
+        let empty_map = document.filter(|one| one.root.is_empty_map()).map(|one| one.root.bytes.clone());
+        let is_alone = fixed == 0 && parsed.len() <= 1;
+        return is_alone.then(|| vec![first_entry(text, empty_map, &keys, shape, values)]).ok_or_else(missing);
+    };
+    let (writer, mut node) = (Writer { text, document }, &document.root);
+    for (at, segment) in path[..fixed].iter().enumerate() {
+        writer.own(node)?;
+        node = match segment {
+            Segment::Key(key) => node.get(key).ok_or_else(missing)?,
+            Segment::Index(index) => node.items().get(*index).ok_or_else(missing)?,
+            Segment::Document(_) => return embedded(text, node, &path[at..], shape, values),
+        };
+    }
+    reject_aliases(node, &keys)?;
+    match shape {
+        Shape::Container => writer.edits(node, values),
+        Shape::Block => writer.edits_below(node, &keys, values),
+        Shape::Quantity(key) => scalar(&writer, node, &keys, &quantity(key, values)).map(|edit| vec![edit]),
+    }
+}
+
+/// The text with `values` written at `path`.
+pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, Fault> {
+    Ok(apply(text, edits(text, path, shape, values)?))
+}
+
+fn embedded(text: &str, node: &Node, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, Fault> {
+    let inner = Inner::of(text, node)
+        .ok_or_else(|| Fault::at(node.place, "cannot edit YAML in a quoted string; use a block scalar (|)"))?;
+    // Positions in the embedded text do not apply to the file.
+    let edits = edits(&inner.text, path, shape, values).map_err(|fault| Fault::at(node.place, fault.text))?;
+    Ok(edits.iter().map(|edit| inner.outward(edit)).collect())
+}
+
+/// Fails if the existing part of the path is not a chain of literal maps.
+fn reject_aliases(mut node: &Node, keys: &[&str]) -> Result<(), Fault> {
+    for key in keys {
+        if node.entries().is_empty() && node.value != Value::Null && !node.is_empty_map() {
+            break;
+        }
+        let Some(next) = node.get(key) else { return Ok(()) };
+        node = next;
+    }
+    if node.value == Value::Alias {
+        return Err(Fault::at(node.place, "cannot edit a YAML alias; replace it with its values"));
+    }
+    Ok(())
+}
+
+/// A bare number is quoted, because a flat key may have to be a string.
+fn quantity(key: Key, values: &Resources) -> String {
+    let text = key.exact(values.get(key).unwrap_or_default());
+    if text.ends_with(|last: char| last.is_ascii_digit()) { format!("\"{text}\"") } else { text }
+}
+
+fn first_entry(
+    text: &str,
+    empty_map: Option<std::ops::Range<usize>>,
+    keys: &[&str],
+    shape: Shape,
+    values: &Resources,
+) -> Edit {
+    let newline = newline(text);
+    let entry = match shape {
+        Shape::Quantity(key) => nested(keys, &quantity(key, values), 0, newline),
+        Shape::Container | Shape::Block => block_below(keys, values, 0, newline),
+    };
+    if let Some(bytes) = empty_map {
+        return Edit { bytes, text: entry };
+    }
+    let gap = if text.is_empty() || text.ends_with('\n') { "" } else { newline };
+    Edit { bytes: text.len()..text.len(), text: format!("{gap}{entry}{newline}") }
+}
+
+/// Block-style maps down to a scalar. The first line is not indented.
+fn nested(keys: &[&str], value: &str, indent: usize, newline: &str) -> String {
+    let line = |(depth, key): (usize, &&str)| match depth {
+        0 => format!("{key}:"),
+        _ => format!("{newline}{}{key}:", " ".repeat(indent + 2 * depth)),
+    };
+    format!("{} {value}", keys.iter().enumerate().map(line).collect::<String>())
+}
+
+fn scalar(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, Fault> {
+    writer.own(map)?;
+    let Some((first, rest)) = keys.split_first().filter(|_| !map.entries().is_empty()) else {
+        return Err(Fault::at(map.place, "expected a map"));
+    };
+    let (json, bare) = (speaks_json(map), value.trim_matches('"'));
+    let leaf = if json { word(bare, true) } else { value.to_owned() };
+    let flow = rest.iter().rev().fold(leaf, |inner, key| format!("{{{}: {inner}}}", word(key, json)));
+    let Some(entry) = map.entry(first) else {
+        let text = match map.value {
+            Value::Map { flow: true, .. } => format!("{}: {flow}", word(first, json)),
+            _ => nested(keys, value, column(map), writer.newline()),
+        };
+        return Ok(writer.append(map, &text));
+    };
+    writer.own(&entry.value)?;
+    let text = match &entry.value.value {
+        _ if entry.value.value == Value::Null || entry.value.is_empty_map() => {
+            return Ok(writer.replace_empty(entry, &flow));
+        }
+        _ if !rest.is_empty() => return scalar(writer, &entry.value, rest, value),
+        Value::Scalar { style: Quotes::Single, .. } => format!("'{bare}'"),
+        Value::Scalar { style: Quotes::Double, .. } => word(bare, true),
+        Value::Scalar { style: Quotes::None, .. } => flow,
+        _ => return Err(Fault::at(entry.value.place, format!("{} is not a single-line scalar", quote(first)))),
+    };
+    Ok(Edit { bytes: entry.value.bytes.clone(), text })
+}
+
+#[cfg(test)]
+#[path = "path_tests.rs"]
+mod tests;

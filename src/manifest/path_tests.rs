@@ -1,0 +1,83 @@
+//! Edits at paths, in plain and templated YAML.
+
+use rstest::rstest;
+
+use super::*;
+use crate::core::testing::containers;
+use crate::manifest::{gotmpl, kustomization};
+
+const CPU: Shape = Shape::Quantity(Key::RequestsCpu);
+
+fn cpu() -> Resources {
+    containers(&[("app", "requests.cpu=250m")])["app"]
+}
+
+fn at(document: usize, path: &str) -> Vec<Segment> {
+    [vec![Segment::Document(document)], segments(path)].concat()
+}
+
+#[rstest]
+#[case::empty("", "web:\n  resources:\n    requests:\n      cpu: 250m\n")]
+#[case::empty_map("{}\n", "web:\n  resources:\n    requests:\n      cpu: 250m\n")]
+#[case::no_parent("a: 1\n# end\n", "a: 1\nweb:\n  resources:\n    requests:\n      cpu: 250m\n# end\n")]
+#[case::parent("web:\n  image: x\nb: 1\n", "web:\n  image: x\n  resources:\n    requests:\n      cpu: 250m\nb: 1\n")]
+#[case::empty_parent("web: {}\n", "web: {resources: {requests: {cpu: 250m}}}\n")]
+#[case::crlf("web:\r\n  resources: {} # small\r\n", "web:\r\n  resources: {requests: {cpu: 250m}} # small\r\n")]
+#[case::json("{\"web\": {\"a\": 1}}", "{\"web\": {\"a\": 1, \"resources\": {\"requests\": {\"cpu\": \"250m\"}}}}")]
+fn a_block_is_created(#[case] text: &str, #[case] want: &str) {
+    assert_eq!(set(text, &at(0, "web.resources"), Shape::Block, &cpu()).unwrap(), want);
+}
+
+#[rstest]
+#[case::plain("a:\n  cpu: 1 # x\n", "a.cpu", "a:\n  cpu: 250m # x\n")]
+#[case::quoted("a: {cpu: '1'}\n", "a.cpu", "a: {cpu: '250m'}\n")]
+#[case::missing("b: 1\n", "a.cpu", "b: 1\na:\n  cpu: 250m\n")]
+#[case::tagged_key("a:\n  !!merge <<: {b: 1}\n  c: 2\n", "a.cpu", "a:\n  !!merge <<: {b: 1}\n  c: 2\n  cpu: 250m\n")]
+#[case::list("a:\n- cpu: 1\n- cpu: 2\n", "a[1].cpu", "a:\n- cpu: 1\n- cpu: 250m\n")]
+fn a_flat_key_is_set(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
+    assert_eq!(set(text, &at(0, path), CPU, &cpu()).unwrap(), want);
+    assert_eq!(dotted(&at(0, path)), path);
+}
+
+#[test]
+fn a_path_enters_documents_and_block_scalars() {
+    let path = [at(1, "values"), at(0, "resources")].concat();
+    assert_eq!(
+        set("a: 1\n---\nvalues: |\n  b: 2\nc: 3\n", &path, Shape::Block, &cpu()).unwrap(),
+        "a: 1\n---\nvalues: |\n  b: 2\n  resources:\n    requests:\n      cpu: 250m\nc: 3\n"
+    );
+}
+
+#[rstest]
+#[case::missing_item("a: [{b: 1}]\n", "a[3].resources", "does not exist")]
+#[case::alias("a: &x {b: 1}\nresources: *x\n", "resources", "alias")]
+#[case::anchor("resources: &x {requests: {cpu: 1}}\nb: *x\n", "resources", "alias")]
+#[case::scalar("resources: small\n", "resources", "not a map")]
+fn an_unsafe_edit_fails(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
+    let fault = set(text, &at(0, path), Shape::Block, &cpu()).unwrap_err();
+    assert!(fault.text.contains(want), "{fault:?}");
+}
+
+#[rstest]
+#[case::plain_line("{{ $z := 1 }}\nzone: \"{{ env \"Z\" }}\"\ncpu: 1\n", true)]
+#[case::action("cpu: {{ .Values.cpu }}\n", false)]
+#[case::conditional("{{ if .Values.big }}\ncpu: 1\n{{ end }}\n", false)]
+fn only_plain_lines_of_a_template_are_edited(#[case] text: &str, #[case] is_edited: bool) {
+    let want = is_edited.then(|| text.replace("cpu: 1", "cpu: 250m"));
+    assert_eq!(gotmpl::set(text, &at(0, "cpu"), CPU, &cpu()).ok(), want);
+}
+
+#[rstest]
+#[case::none("resources: [a]", "resources: [a]\npatches:\n- path: new.yaml")]
+#[case::empty_list("patches: []\nresources: [a]\n", "patches: [{path: new.yaml}]\nresources: [a]\n")]
+#[case::null("patches:\nresources: [a]\n", "patches: [{path: new.yaml}]\nresources: [a]\n")]
+#[case::flow("patches: [{path: a}] # end\n", "patches: [{path: a}, {path: new.yaml}] # end\n")]
+#[case::json("{\"resources\": [\"a\"]}", "{\"resources\": [\"a\"], \"patches\": [{\"path\": \"new.yaml\"}]}")]
+#[case::crlf("patches:\r\n  - path: a\r\n\r\n# b\r\n", "patches:\r\n  - path: a\r\n  - path: new.yaml\r\n\r\n# b\r\n")]
+#[case::block_scalar(
+    "patches:\n- patch: |-\n    a: 1\n\nb: 1\n",
+    "patches:\n- patch: |-\n    a: 1\n- path: new.yaml\n\nb: 1\n"
+)]
+fn a_patch_is_appended_to_a_kustomization(#[case] text: &str, #[case] want: &str) {
+    assert_eq!(kustomization::with_patch(text, "new.yaml").unwrap(), want);
+}

@@ -1,0 +1,186 @@
+//! An index of the work tree: where objects are defined, what each kustomization reads, and which environments exist.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::owner::Sources;
+use super::pipeline::{Pipeline, generated_owners};
+use crate::manifest::path::json_documents;
+use crate::repository::files::{Edits, Files, Snapshot, base_name, child, folder, is_kustomization};
+use crate::repository::json::{self, string};
+use crate::repository::live::{GitOpsOwner, OwnerKind};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild, Inputs, values_variants};
+use crate::repository::render::{Renderer, objects};
+
+/// The longest chain of app-of-apps charts that is followed.
+const MAX_HOPS: usize = 3;
+
+/// An Application or Flux Kustomization that the repository declares.
+#[derive(Debug)]
+pub struct DeclaredOwner {
+    pub pipeline: Pipeline,
+    pub leaf: Build,
+    /// The inputs of each build in the pipeline.
+    pub inputs: Vec<Arc<Inputs>>,
+}
+
+impl DeclaredOwner {
+    pub fn reads(&self, file: &str) -> bool {
+        self.inputs.iter().any(|inputs| inputs.files.contains(file))
+    }
+
+    pub fn deploys(&self, file: &str) -> bool {
+        self.inputs.last().is_some_and(|inputs| inputs.files.contains(file))
+    }
+}
+
+#[derive(Debug)]
+pub struct Catalog {
+    pub files: Files,
+    pub renderer: Renderer,
+    pub sources: Sources,
+    /// The files with a manifest or patch of a workload or `HelmRelease`, by kind and name.
+    definitions: BTreeMap<(String, String), BTreeSet<String>>,
+    /// The kustomization files that read a file, directly or through a base.
+    readers: BTreeMap<String, Vec<String>>,
+    pub owners: Vec<DeclaredOwner>,
+}
+
+impl Catalog {
+    pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
+        let sources = Sources::new(&files, remotes);
+        let (definitions, readers, owners) = Default::default();
+        let mut catalog = Self { files, renderer, sources, definitions, readers, owners };
+        let (mut manifests, mut charts) = (Vec::new(), BTreeSet::new());
+        for (file, text) in catalog.files.texts() {
+            let declares_owner = text.contains("kustomize.toolkit.fluxcd.io/v")
+                || text.contains("argoproj.io/v")
+                    && (text.contains("kind: Application") || text.contains("\"Application"));
+            let chart = catalog.files.chart_of(file).filter(|chart| file.starts_with(&child(chart, "templates/")));
+            if is_kustomization(file) {
+                for input in catalog.inputs(&Build::of_file(file)).files.iter().filter(|input| *input != file) {
+                    catalog.readers.entry(input.clone()).or_default().push(file.to_owned());
+                }
+            } else if let Some(chart) = chart {
+                charts.extend(declares_owner.then(|| chart.to_owned()));
+            } else {
+                manifests.extend(declares_owner.then(|| file.to_owned()));
+                let is_relevant = text.contains("ontainers") || text.contains("HelmRelease");
+                for object in objects(if is_relevant { json_documents(text) } else { Vec::new() }) {
+                    let key = (string(&object["kind"]).to_owned(), json::name(&object).to_owned());
+                    catalog.definitions.entry(key).or_default().insert(file.to_owned());
+                }
+            }
+        }
+        catalog.owners = catalog.declared_owners(&manifests, &charts);
+        catalog
+    }
+
+    fn declared_owners(&self, manifests: &[String], charts: &BTreeSet<String>) -> Vec<DeclaredOwner> {
+        let mut owners = Vec::new();
+        let roots = manifests.iter().flat_map(|file| self.roots(file)).collect::<BTreeSet<_>>();
+        for root in roots {
+            let build = Build::of_file(&root);
+            self.expand(&Pipeline::of(build.clone()), &build, &[], charts, &mut owners);
+        }
+        for build in charts.iter().flat_map(|chart| self.chart_builds(chart, "release", "argocd")) {
+            // The chart is already covered if a declared Application deploys it with this values file.
+            let label = build.label();
+            if !owners.iter().any(|owner| owner.pipeline.hops.len() == 1 && owner.deploys(&label)) {
+                self.expand(&Pipeline::of(build.clone()), &build, &[], &BTreeSet::new(), &mut owners);
+            }
+        }
+        owners
+    }
+
+    /// Adds the owners that `build` renders, and follows those that deploy one of the app-of-apps `charts`.
+    fn expand(
+        &self,
+        pipeline: &Pipeline,
+        build: &Build,
+        upstream: &[Arc<Inputs>],
+        charts: &BTreeSet<String>,
+        owners: &mut Vec<DeclaredOwner>,
+    ) {
+        let (snapshot, inputs) = (Snapshot { files: &self.files, edits: &Edits::new() }, self.inputs(build));
+        let rendered = match build {
+            // Without patches the files already show the owners, which saves a process for each kustomization.
+            Build::Manifests(_) if !inputs.has_transformers => {
+                objects(inputs.ordered.iter().flat_map(|file| snapshot.documents(file)))
+            }
+            _ => self.renderer.render(snapshot, build, None).objects.clone(),
+        };
+        let generated = generated_owners(&self.files, &rendered).collect::<Vec<_>>();
+        for object in rendered.iter().chain(&generated) {
+            let Some(mut owner) = GitOpsOwner::identity(object).filter(|one| one.kind != OwnerKind::HelmRelease) else {
+                continue;
+            };
+            // A kustomization or Helm may still set the namespace.
+            owner.namespace.take_if(|_| {
+                owner.kind == OwnerKind::Application || !inputs.has_transformers && inputs.files.len() > 1
+            });
+            for (source, leaf) in self.sources.builds(&self.files, object, &rendered).into_iter().enumerate() {
+                let Some(leaf) = leaf else { continue };
+                let (pipeline, chain) =
+                    (pipeline.then(owner.clone(), source), [upstream, std::slice::from_ref(&inputs)].concat());
+                if let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), .. }) = &leaf
+                    && charts.contains(chart)
+                    && pipeline.hops.len() < MAX_HOPS
+                    && leaf != *build
+                {
+                    self.expand(&pipeline, &leaf, &chain, charts, owners);
+                }
+                owners.push(DeclaredOwner { inputs: [chain, vec![self.inputs(&leaf)]].concat(), pipeline, leaf });
+            }
+        }
+    }
+
+    pub fn inputs(&self, build: &Build) -> Arc<Inputs> {
+        self.renderer.inputs(&self.files, build)
+    }
+
+    pub fn readers(&self, file: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let is_component = |file: &&str| self.files.text(file).is_some_and(|text| text.contains("kind: Component"));
+        self.readers.get(file).into_iter().flatten().map(String::as_str).filter(move |file| !is_component(file))
+    }
+
+    /// The outermost kustomizations that read a file, or else the file itself.
+    pub fn roots(&self, file: &str) -> Vec<String> {
+        if !self.readers.contains_key(file) {
+            return vec![file.to_owned()];
+        }
+        self.readers(file).filter(|reader| !self.readers.contains_key(*reader)).map(str::to_owned).collect()
+    }
+
+    /// The files that may define an object, allowing for name prefixes and suffixes.
+    pub fn definitions(&self, kind: &str, name: &str) -> BTreeSet<&str> {
+        let fits = |(defined_kind, defined): &(String, String)| defined_kind == kind && may_become(defined, name);
+        self.definitions.iter().filter(|(key, _)| fits(key)).flat_map(|(_, files)| files).map(String::as_str).collect()
+    }
+
+    /// A chart with its defaults, and with each values file beside them.
+    pub fn chart_builds(&self, chart: &str, release: &str, namespace: &str) -> Vec<Build> {
+        let variants = values_variants(&self.files, chart).into_iter().map(|file| vec![file.to_owned()]);
+        let build = |files| {
+            let (chart, release, namespace) =
+                (ChartSource::Local(chart.to_owned()), release.to_owned(), namespace.to_owned());
+            Build::Helm(HelmBuild { chart, release, namespace, files, ..HelmBuild::default() })
+        };
+        [Vec::new()].into_iter().chain(variants).map(build).collect()
+    }
+
+    /// The directories of the charts whose `Chart.yaml` satisfies `is_wanted`.
+    pub fn charts(&self, is_wanted: impl Fn(&Value) -> bool) -> Vec<&str> {
+        let charts = self.files.texts().filter(|(file, _)| base_name(file) == "Chart.yaml");
+        charts.filter(|(_, text)| json_documents(text).iter().any(&is_wanted)).map(|(file, _)| folder(file)).collect()
+    }
+}
+
+/// Whether a prefix, a suffix or a Flux variable can turn the name in a manifest into the rendered name.
+pub fn may_become(defined: &str, rendered: &str) -> bool {
+    let continues_number = |at: usize| rendered[at + defined.len()..].starts_with(|next: char| next.is_ascii_digit());
+    defined.contains("${")
+        || !defined.is_empty() && rendered.match_indices(defined).any(|(at, _)| !continues_number(at))
+}

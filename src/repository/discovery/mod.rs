@@ -1,0 +1,8 @@
+//! Discovery of the files that produce a workload, starting from its live owner.
+
+mod application_set;
+pub mod catalog;
+mod evidence;
+mod owner;
+pub mod pipeline;
+pub mod select;

@@ -1,0 +1,247 @@
+//! Translation of an Application, a Flux Kustomization or a `HelmRelease` into the builds that its controller runs.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+
+use crate::manifest::path::{json_documents, segments};
+use crate::repository::files::{Files, base_name, folder, is_template, is_yaml, join};
+use crate::repository::json::{self, items, merge, string};
+use crate::repository::live::OwnerKind;
+use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests};
+use crate::repository::render::objects;
+
+/// Resolves the source references of owners.
+#[derive(Debug)]
+pub struct Sources {
+    /// The Flux source objects in the work tree.
+    objects: Vec<Value>,
+    /// The repository names of the git remotes.
+    remotes: BTreeSet<String>,
+    /// A manifest refers to one of the remotes, so other URLs are other repositories and not forks or mirrors.
+    names_itself: bool,
+}
+
+/// `shop` for `git@example.com:team/shop.git`. The rest of a URL varies by protocol and may contain credentials.
+pub fn repository_name(url: &str) -> String {
+    let last = url.trim().trim_matches(['"', '\'']).trim_end_matches('/').rsplit(['/', ':']).next().unwrap_or_default();
+    last.trim_end_matches(".git").to_lowercase()
+}
+
+impl Sources {
+    pub fn new(files: &Files, remotes: &[String]) -> Self {
+        let has_source = |text: &&str| text.contains("apiVersion: source.") && text.contains("fluxcd.io/");
+        let texts = || files.texts().map(|(_, text)| text);
+        let remotes = remotes.iter().map(|url| repository_name(url)).collect::<BTreeSet<_>>();
+        let is_own_url = |line: &str| {
+            (line.contains("repoURL:") || line.contains("url:")) && remotes.contains(&repository_name(line))
+        };
+        let names_itself = !remotes.is_empty() && texts().flat_map(str::lines).any(is_own_url);
+        Self { objects: objects(texts().filter(has_source).flat_map(json_documents)), remotes, names_itself }
+    }
+
+    /// Whether the work tree has remotes and none of them is this repository.
+    pub fn is_other_repository(&self, url: &str) -> bool {
+        !url.is_empty() && !self.remotes.is_empty() && !self.remotes.contains(&repository_name(url))
+    }
+
+    fn is_foreign(&self, url: &Value) -> bool {
+        self.names_itself && self.is_other_repository(string(url))
+    }
+
+    /// The spec of a Flux source, preferring one among the owner's siblings.
+    fn spec<'a>(&'a self, reference: &Value, siblings: &'a [Value]) -> &'a Value {
+        let is_it = |object: &&Value| object["kind"] == reference["kind"] && reference["name"] == json::name(object);
+        siblings.iter().chain(&self.objects).find(is_it).map_or(&Value::Null, |object| &object["spec"])
+    }
+
+    /// A path in a Flux source as a path in the work tree.
+    fn path(&self, reference: &Value, path: &Value, siblings: &[Value]) -> Option<String> {
+        let path = join("", string(path))?;
+        if reference["kind"] != "ExternalArtifact" {
+            let is_foreign =
+                reference["kind"] == "GitRepository" && self.is_foreign(&self.spec(reference, siblings)["url"]);
+            return (!is_foreign).then_some(path);
+        }
+        // An ArtifactGenerator copies `@source/from/**` to `@artifact/to/`.
+        let directory = |text: &Value| join("", string(text).split_once('/')?.1.trim_end_matches('*'));
+        let artifacts = siblings.iter().chain(&self.objects).flat_map(|object| items(&object["spec"]["artifacts"]));
+        let copies = artifacts.filter(|one| one["name"] == reference["name"]).flat_map(|one| items(&one["copy"]));
+        let mut copies = copies.peekable();
+        if copies.peek().is_none() {
+            return Some(path);
+        }
+        copies.find_map(|copy| join(&directory(&copy["from"])?, path.strip_prefix(&directory(&copy["to"])?)?))
+    }
+
+    /// One entry per source of the owner; `None` for a source that is not in this work tree.
+    /// `siblings`: the objects that were rendered together with the owner.
+    pub fn builds(&self, files: &Files, owner: &Value, siblings: &[Value]) -> Vec<Option<Build>> {
+        let spec = &owner["spec"];
+        match OwnerKind::of(owner) {
+            Some(OwnerKind::Application) => {
+                let sources = if spec["sources"].is_array() {
+                    items(&spec["sources"])
+                } else {
+                    std::slice::from_ref(&spec["source"])
+                };
+                sources.iter().map(|source| self.application(files, owner, source)).collect()
+            }
+            Some(OwnerKind::FluxKustomization) => vec![self.kustomization(files, spec, siblings)],
+            Some(OwnerKind::HelmRelease) => vec![Some(self.helm_release(files, owner, siblings))],
+            None => Vec::new(),
+        }
+    }
+
+    fn application(&self, files: &Files, owner: &Value, source: &Value) -> Option<Build> {
+        if let Some(name) = source["chart"].as_str() {
+            let (url, version) = (string(&source["repoURL"]), string(&source["targetRevision"]).to_owned());
+            let repository = if url.contains("://") { url.to_owned() } else { format!("oci://{url}") };
+            return Some(argo_helm(owner, source, ChartSource::Remote { repository, name: name.to_owned(), version }));
+        }
+        let path = join("", source["path"].as_str()?)?;
+        if self.is_foreign(&source["repoURL"]) || files.under(&path).next().is_none() {
+            // Its values may still be here: inline, or in `$values/` files.
+            return source["helm"].is_object().then(|| argo_helm(owner, source, ChartSource::Unknown));
+        }
+        if !source["plugin"].is_null() {
+            return Some(Build::Unsupported(format!("{path} is rendered by an Argo CD plugin")));
+        }
+        if files.is_chart(&path) {
+            return Some(argo_helm(owner, source, ChartSource::Local(path)));
+        }
+        if files.under(&path).any(|file| folder(file) == path && file.ends_with(".jsonnet")) {
+            return Some(Build::Unsupported(format!("{path} is generated by Jsonnet")));
+        }
+        let mut manifests = manifests(files, path, source["directory"]["recurse"] == true, &source["kustomize"]);
+        manifests.namespace = source["kustomize"]["namespace"].as_str().map(str::to_owned);
+        Some(Build::Manifests(manifests))
+    }
+
+    fn kustomization(&self, files: &Files, spec: &Value, siblings: &[Value]) -> Option<Build> {
+        let path = self.path(&spec["sourceRef"], &spec["path"], siblings)?;
+        let mut manifests = manifests(files, path, true, spec);
+        manifests.namespace = spec["targetNamespace"].as_str().map(str::to_owned);
+        let variables = spec["postBuild"]["substitute"].as_object().into_iter().flatten();
+        manifests.variables = variables.map(|(name, value)| (name.clone(), string(value).to_owned())).collect();
+        (!manifests.entries.is_empty()).then_some(Build::Manifests(manifests))
+    }
+
+    fn helm_release(&self, files: &Files, owner: &Value, siblings: &[Value]) -> Build {
+        let (spec, name) = (&owner["spec"], json::name(owner));
+        let post_renderers = spec["postRenderers"].to_string();
+        if ["requests", "limits"].iter().any(|word| post_renderers.contains(word)) {
+            return Build::Unsupported(format!("a post-renderer of HelmRelease {name} sets resources"));
+        }
+        let target = spec["targetNamespace"].as_str();
+        let default_name = target.map_or_else(|| name.to_owned(), |target| format!("{target}-{name}"));
+        let mut helm = HelmBuild {
+            chart: self.chart(files, spec, siblings),
+            release: spec["releaseName"].as_str().map_or(default_name, str::to_owned),
+            namespace: target.or_else(|| json::namespace(owner)).unwrap_or("default").to_owned(),
+            values: json!({}),
+            ..HelmBuild::default()
+        };
+        if matches!(helm.chart, ChartSource::Local(_)) {
+            helm.files =
+                items(&spec["chart"]["spec"]["valuesFiles"]).iter().filter_map(|file| join("", string(file))).collect();
+        }
+        for reference in items(&spec["valuesFrom"]) {
+            let is_it = |object: &&Value| object["kind"] == "ConfigMap" && is_values_source(reference, object);
+            let key = reference["valuesKey"].as_str().unwrap_or("values.yaml");
+            match (siblings.iter().find(is_it).map(|object| &object["data"][key]), reference["targetPath"].as_str()) {
+                (Some(value), Some(path)) => json::set(&mut helm.values, &segments(path), value.clone()),
+                (Some(text), None) => merge_maps(&mut helm.values, &json_documents(string(text))),
+                (None, _) => helm.inherits = true,
+            }
+        }
+        merge_maps(&mut helm.values, std::slice::from_ref(&spec["values"]));
+        Build::Helm(helm)
+    }
+
+    fn chart(&self, files: &Files, spec: &Value, siblings: &[Value]) -> ChartSource {
+        let remote = |repository: &str, name: &str, version: &Value| ChartSource::Remote {
+            repository: repository.to_owned(),
+            name: name.to_owned(),
+            version: string(version).to_owned(),
+        };
+        let (chart, oci) = (&spec["chart"]["spec"], self.spec(&spec["chartRef"], siblings));
+        if let Some((repository, name)) = string(&oci["url"]).rsplit_once('/') {
+            return remote(repository, name, oci["ref"].get("semver").unwrap_or(&oci["ref"]["tag"]));
+        }
+        if chart["sourceRef"]["kind"] == "HelmRepository" {
+            let url = self.spec(&chart["sourceRef"], siblings)["url"].as_str();
+            return url.map_or(ChartSource::Unknown, |url| remote(url, string(&chart["chart"]), &chart["version"]));
+        }
+        let path = self.path(&chart["sourceRef"], &chart["chart"], siblings);
+        path.filter(|path| chart.is_object() && files.is_chart(path)).map_or(ChartSource::Unknown, ChartSource::Local)
+    }
+}
+
+/// Whether an entry of `valuesFrom` refers to this object.
+pub fn is_values_source(reference: &Value, object: &Value) -> bool {
+    reference["kind"] == object["kind"] && reference["name"] == json::name(object)
+}
+
+fn merge_maps(values: &mut Value, documents: &[Value]) {
+    documents.iter().filter(|document| document.is_object()).for_each(|document| merge(values, document));
+}
+
+fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
+    let helm = &source["helm"];
+    let file = |file: &Value| match (string(file), &chart) {
+        // `$ref/path` and `/path` start at the root of a repository.
+        (file, _) if file.starts_with(['$', '/']) => join("", file.split_once('/')?.1),
+        (file, ChartSource::Local(directory)) => join(directory, file),
+        _ => None,
+    };
+    let mut values = json!({});
+    match &helm["valuesObject"] {
+        Value::Null => merge_maps(&mut values, &json_documents(string(&helm["values"]))),
+        object => merge_maps(&mut values, std::slice::from_ref(object)),
+    }
+    let parameter = |parameter: &Value| {
+        // `--set` converts integers and booleans.
+        let typed =
+            string(&parameter["value"]).parse::<Value>().ok().filter(|value| value.is_i64() || value.is_boolean());
+        let value = typed.filter(|_| parameter["forceString"] != true).unwrap_or_else(|| parameter["value"].clone());
+        (string(&parameter["name"]).to_owned(), value)
+    };
+    Build::Helm(HelmBuild {
+        release: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
+        namespace: owner["spec"]["destination"]["namespace"].as_str().unwrap_or("default").to_owned(),
+        inherits: false,
+        files: items(&helm["valueFiles"]).iter().filter_map(file).collect(),
+        values,
+        parameters: items(&helm["parameters"]).iter().map(parameter).collect(),
+        chart,
+    })
+}
+
+/// The build of a directory. `options`: the owner's kustomize settings.
+fn manifests(files: &Files, path: String, recurse: bool, options: &Value) -> Manifests {
+    let overlay = ["patches", "namePrefix", "nameSuffix"].into_iter().filter(|field| !options[field].is_null());
+    let overlay = overlay.map(|field| (field.to_owned(), options[field].clone())).collect::<Map<_, _>>();
+    let component = |component: &Value| files.kustomization(&join(&path, string(component))?);
+    let components = items(&options["components"]).iter().filter_map(component).collect();
+    Manifests { entries: entries(files, &path, recurse), path, overlay, components, ..Manifests::default() }
+}
+
+/// The kustomization of a directory or, without one, its manifests and the outermost kustomizations below it.
+fn entries(files: &Files, directory: &str, recurse: bool) -> Vec<String> {
+    if let Some(kustomization) = files.kustomization(directory) {
+        return vec![kustomization];
+    }
+    let entry = |file: &str| {
+        let ancestors = std::iter::successors(Some(folder(file)), |path| Some(folder(path)));
+        let outermost = ancestors
+            .take_while(|path| path.len() > directory.len())
+            .filter_map(|path| files.kustomization(path))
+            .last();
+        let is_manifest = || files.text(file).is_some_and(|text| text.contains("apiVersion") && text.contains("kind"));
+        let is_plain = || is_yaml(file) && !is_template(file) && base_name(file) != "Chart.yaml" && is_manifest();
+        outermost.or_else(|| is_plain().then(|| file.to_owned()))
+    };
+    let below = files.under(directory).filter(|file| recurse || folder(file) == directory);
+    below.filter_map(entry).collect::<BTreeSet<_>>().into_iter().collect()
+}

@@ -1,0 +1,132 @@
+//! A chain of builds, in which each build renders the owner that describes the next one. For example: an app-of-apps
+//! chart, one of its Applications, and that Application's chart.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::application_set::{expand, is_application_set};
+use super::catalog::Catalog;
+use super::owner::is_values_source;
+use crate::repository::files::{Files, Snapshot, is_kustomization};
+use crate::repository::json::items;
+use crate::repository::live::GitOpsOwner;
+use crate::repository::render::Output;
+use crate::repository::render::build::Build;
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Pipeline {
+    pub root: Build,
+    pub hops: Vec<Hop>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Hop {
+    pub owner: GitOpsOwner,
+    /// The index in an Application's `sources`.
+    pub source: usize,
+}
+
+/// A build that renders an owner.
+#[derive(Clone, Debug)]
+pub struct ParentStage {
+    pub build: Build,
+    pub output: Arc<Output>,
+    pub owner: Value,
+}
+
+/// A pipeline whose parent stages have been rendered.
+#[derive(Clone, Debug)]
+pub struct ResolvedPipeline {
+    pub parents: Vec<ParentStage>,
+    /// The last build, which renders the workloads.
+    pub leaf: Build,
+}
+
+impl Pipeline {
+    pub const fn of(root: Build) -> Self {
+        Self { root, hops: Vec::new() }
+    }
+
+    pub fn then(&self, owner: GitOpsOwner, source: usize) -> Self {
+        Self { root: self.root.clone(), hops: self.hops.iter().cloned().chain([Hop { owner, source }]).collect() }
+    }
+
+    pub fn starts_with(&self, other: &Self) -> bool {
+        self.hops.starts_with(&other.hops) && self.root == other.root
+    }
+
+    pub fn label(&self) -> String {
+        match self.hops.last() {
+            Some(hop) => format!("{} ({})", hop.owner, self.root.label()),
+            None => self.root.label(),
+        }
+    }
+
+    /// `None` if a stage does not render the owner of the next one.
+    pub fn resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Option<ResolvedPipeline> {
+        let (mut parents, mut build) = (Vec::new(), self.root.clone());
+        for hop in &self.hops {
+            let output = catalog.renderer.render(snapshot, &build, None);
+            let generated = || generated_owners(snapshot.files, &output.objects).find(|object| hop.owner.is(object));
+            let mut owner = output.objects.iter().find(|object| hop.owner.is(object)).cloned().or_else(generated)?;
+            if let Some(namespace) = &hop.owner.namespace {
+                owner["metadata"]["namespace"] = namespace.as_str().into();
+            }
+            let next =
+                catalog.sources.builds(snapshot.files, &owner, &output.objects).into_iter().nth(hop.source)??;
+            parents.push(ParentStage { build: std::mem::replace(&mut build, next), output, owner });
+        }
+        Some(ResolvedPipeline { parents, leaf: build })
+    }
+}
+
+/// The Applications that the `ApplicationSet` objects among `objects` generate.
+pub fn generated_owners(files: &Files, objects: &[Value]) -> impl Iterator<Item = Value> {
+    objects.iter().filter(|object| is_application_set(object)).flat_map(|set| expand(files, set))
+}
+
+impl ParentStage {
+    /// The objects other than the owner and the ConfigMaps that only it takes values from.
+    pub fn siblings(&self, files: &Files) -> Vec<Value> {
+        let (objects, identity) = (&self.output.objects, GitOpsOwner::identity(&self.owner));
+        let is_owner = |object: &Value| identity.as_ref().is_some_and(|identity| identity.is(object));
+        let reads = |reader: &Value, object| {
+            items(&reader["spec"]["valuesFrom"]).iter().any(|one| is_values_source(one, object))
+        };
+        let is_private =
+            |object| reads(&self.owner, object) && objects.iter().filter(|one| reads(one, object)).count() == 1;
+        let literal = objects.iter().filter(|object| !is_owner(object) && !is_private(object)).cloned();
+        literal.chain(generated_owners(files, objects).filter(|object| !is_owner(object))).collect()
+    }
+}
+
+impl ResolvedPipeline {
+    pub fn builds(&self) -> impl Iterator<Item = &Build> {
+        self.parents.iter().map(|stage| &stage.build).chain([&self.leaf])
+    }
+
+    pub fn reads(&self, catalog: &Catalog, file: &str) -> bool {
+        self.builds().any(|build| catalog.inputs(build).files.contains(file))
+    }
+}
+
+/// Reduces a directory of independent entries to those that read one of `focus` or a remote base.
+pub fn narrow(catalog: &Catalog, build: &Build, focus: &BTreeSet<&str>) -> Build {
+    let mut build = build.clone();
+    if let Build::Manifests(manifests) = &mut build
+        && manifests.overlay.is_empty()
+        && manifests.components.is_empty()
+        && manifests.entries.len() > 1
+    {
+        manifests.entries.retain(|entry| {
+            if !is_kustomization(entry) {
+                return focus.contains(catalog.files.resolve(entry));
+            }
+            let inputs = catalog.inputs(&Build::of_file(entry));
+            inputs.has_remote || focus.iter().any(|file| inputs.files.contains(*file))
+        });
+    }
+    build
+}

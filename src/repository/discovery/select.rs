@@ -1,0 +1,333 @@
+//! Selection of the one pipeline that produces a live workload.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::catalog::Catalog;
+use super::evidence::{build_distance, contradictions, distance, keep_closest, workload_distance};
+use super::owner::repository_name;
+use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
+use crate::core::workload::WorkloadRef;
+use crate::repository::Choice;
+use crate::repository::error::PlacementError;
+use crate::repository::files::{Snapshot, child, is_kustomization};
+use crate::repository::json::{self, leaves, string};
+use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::render::helm::user_values;
+use crate::repository::render::objects;
+
+/// One workload to find in the repository.
+#[derive(Clone, Copy)]
+pub struct Lookup<'a> {
+    pub catalog: &'a Catalog,
+    pub snapshot: Snapshot<'a>,
+    pub workload: &'a WorkloadRef,
+    pub live: &'a LiveSource,
+    pub choice: &'a Choice,
+}
+
+pub struct SelectedSource {
+    pub pipeline: Pipeline,
+    pub resolved: ResolvedPipeline,
+    /// The rendered workload; `None` if its chart cannot be rendered.
+    pub rendered: Option<Value>,
+    /// Why the pipeline may not be the one that deploys the workload.
+    pub doubt: Option<String>,
+}
+
+impl<'a> Lookup<'a> {
+    pub fn select(&self) -> Result<SelectedSource, PlacementError> {
+        let owner = self.live.owner();
+        let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
+        let is_declared = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
+        let has_flags = self.choice.path().is_some();
+        let doubt = match self.narrow_down(owned) {
+            Ok(selected) => {
+                return Ok(SelectedSource {
+                    doubt: self.other_repository().or_else(|| self.missing_parent()),
+                    ..selected
+                });
+            }
+            // Flags locate a source that cannot be followed from its owner.
+            Err(PlacementError::Unrenderable { reason, .. }) if has_flags => Some(reason),
+            Err(PlacementError::Absent { .. }) if has_flags || !is_declared => {
+                owner.map(|owner| format!("the source of {owner} was not found"))
+            }
+            Err(error) => return Err(error),
+        };
+        let selected = self.narrow_down(self.unowned())?;
+        if let (Build::Helm(_), Some(rendered), None, false) =
+            (&selected.resolved.leaf, &selected.rendered, &self.live.release, has_flags)
+        {
+            // Without the installed values, equal resources are the only sign that nothing overrides this chart's files.
+            let reason = "the values that the chart was installed with are not readable".to_owned();
+            let resources = |workload| {
+                json::containers(workload).map(|(_, one)| json::resources(&one["resources"])).collect::<Vec<_>>()
+            };
+            if resources(rendered) != resources(&self.live.workload) {
+                return Err(PlacementError::Unrenderable { workload: self.workload.clone(), reason });
+            }
+            return Ok(SelectedSource { doubt: doubt.or(Some(reason)), ..selected });
+        }
+        Ok(SelectedSource { doubt: doubt.or_else(|| self.other_values()), ..selected })
+    }
+
+    /// The index of the workload among rendered objects.
+    pub fn position(&self, objects: &[Value]) -> Option<usize> {
+        let WorkloadRef { kind, namespace, name } = self.workload;
+        let is_named = |object: &Value| object["kind"] == kind.name() && json::name(object) == name;
+        let find = |namespace| objects.iter().position(|one| is_named(one) && json::namespace(one) == namespace);
+        find(Some(namespace)).or_else(|| find(None))
+    }
+
+    pub fn definitions(&self) -> BTreeSet<&'a str> {
+        self.catalog.definitions(self.workload.kind.name(), &self.workload.name)
+    }
+
+    fn other_repository(&self) -> Option<String> {
+        let url = string(&self.live.owners.first()?["spec"]["source"]["repoURL"]);
+        let is_git = self.live.owners.first()?["spec"]["source"]["chart"].is_null();
+        (is_git && self.catalog.sources.is_other_repository(url))
+            .then(|| format!("Argo CD syncs from {}, which is not a remote of this work tree", repository_name(url)))
+    }
+
+    /// A `HelmRelease` of the same name may belong to another cluster if the one that deploys ours reads another source.
+    fn missing_parent(&self) -> Option<String> {
+        let parent = GitOpsOwner::identity(self.live.owners.get(1)?)?;
+        self.owned_by(&parent).is_empty().then(|| format!("the source of {parent} was not found"))
+    }
+
+    fn other_values(&self) -> Option<String> {
+        let (file, config) = (self.choice.values_file.as_ref()?, &self.live.release.as_ref()?["config"]);
+        let is_default = self.snapshot.files.chart_of(file).is_some_and(|chart| *file == child(chart, "values.yaml"));
+        let differs = self.snapshot.documents(file).iter().any(|values| contradictions(values, config) > 0);
+        (differs && !is_default).then(|| format!("the installed release has other values than {file}"))
+    }
+
+    /// The pipelines that end in this owner.
+    fn owned_by(&self, owner: &GitOpsOwner) -> Vec<Pipeline> {
+        let live = self.live.object(owner);
+        if owner.kind == OwnerKind::HelmRelease {
+            let mut parents = live.and_then(GitOpsOwner::of).map(|parent| self.owned_by(&parent)).unwrap_or_default();
+            if parents.is_empty() {
+                parents = self.deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
+            }
+            return parents.iter().map(|parent| parent.then(owner.clone(), 0)).collect();
+        }
+        let declared = self
+            .catalog
+            .owners
+            .iter()
+            .filter(|one| one.pipeline.hops.last().is_some_and(|hop| hop.owner.matches(owner)));
+        let Some(live) = live else { return declared.map(|one| one.pipeline.clone()).collect() };
+        let builds =
+            self.catalog.sources.builds(self.snapshot.files, live, &[]).into_iter().flatten().collect::<Vec<_>>();
+        let same_files = |one: &Build, other: &Build| match (one, other) {
+            (Build::Manifests(one), Build::Manifests(other)) => one.path == other.path,
+            (Build::Helm(one), Build::Helm(other)) => one.files == other.files && one.namespace == other.namespace,
+            _ => one == other,
+        };
+        let declared = declared.filter(|one| builds.iter().any(|build| same_files(build, &one.leaf)));
+        let declared = declared.map(|one| one.pipeline.clone()).collect::<Vec<_>>();
+        if declared.is_empty() { builds.into_iter().map(Pipeline::of).collect() } else { declared }
+    }
+
+    /// The declared owners that deploy one of the files, and the outermost kustomizations that none deploys.
+    fn deploying(&self, files: &BTreeSet<&str>) -> Vec<Pipeline> {
+        let owners =
+            self.catalog.owners.iter().filter(|owner| files.iter().any(|file| owner.deploys(file))).collect::<Vec<_>>();
+        let roots = files.iter().flat_map(|file| self.catalog.roots(file)).collect::<BTreeSet<_>>();
+        let roots = roots.iter().filter(|root| !owners.iter().any(|owner| owner.deploys(root)));
+        let bare = roots.map(|root| Pipeline::of(Build::of_file(root)));
+        owners.iter().map(|owner| owner.pipeline.clone()).chain(bare).collect()
+    }
+
+    /// The candidates for a workload without a known Argo CD or Flux owner.
+    fn unowned(&self) -> Vec<Pipeline> {
+        if let Some(file) = &self.choice.values_file {
+            return self.reading_values(file);
+        }
+        let mut pipelines = Vec::new();
+        // A manifest with the name of a workload that Helm installed is a sample or a leftover.
+        if self.live.release_name().is_none() || self.choice.file.is_some() {
+            pipelines = self.deploying(&self.definitions());
+        }
+        let named = self.choice.file.as_ref().filter(|path| !pipelines.iter().any(|one| one.root.label() == **path));
+        let named = named.and_then(|path| {
+            self.snapshot.files.kustomization(path).or_else(|| is_kustomization(path).then(|| path.clone()))
+        });
+        if let Some(file) = named.filter(|file| self.catalog.readers(file).next().is_some() || pipelines.is_empty()) {
+            return vec![Pipeline::of(Build::of_file(&file))];
+        }
+        pipelines.extend(self.installed_charts().into_iter().map(Pipeline::of));
+        pipelines
+    }
+
+    /// The pipelines that read a values file, or else a Helm build of it.
+    fn reading_values(&self, file: &str) -> Vec<Pipeline> {
+        let releases = objects(self.snapshot.documents(file));
+        let releases =
+            releases.iter().filter_map(GitOpsOwner::identity).filter(|one| one.kind == OwnerKind::HelmRelease);
+        let parents = self.deploying(&[file].into());
+        let mut pipelines =
+            releases.flat_map(|one| parents.iter().map(move |parent| parent.then(one.clone(), 0))).collect::<Vec<_>>();
+        let is_chart = |build: &Build| matches!(build, Build::Helm(_));
+        let declared = self.catalog.owners.iter().filter(|owner| owner.reads(file) && is_chart(&owner.leaf));
+        pipelines.extend(declared.filter(|_| self.live.release_name().is_none()).map(|owner| owner.pipeline.clone()));
+        if pipelines.is_empty() {
+            pipelines.push(Pipeline::of(self.helm_build(file)));
+        }
+        pipelines
+    }
+
+    fn release_name(&self) -> &str {
+        self.live
+            .release_name()
+            .or_else(|| self.live.label("app.kubernetes.io/instance"))
+            .unwrap_or(&self.workload.name)
+    }
+
+    /// The charts in the work tree with the name of the workload's chart.
+    fn local_charts(&self) -> Vec<&'a str> {
+        let stored = self.live.release.as_ref().map(|release| &release["chart"]["metadata"]["name"]);
+        let label = self.live.label("helm.sh/chart").or_else(|| self.live.label("chart"));
+        if stored.is_none() && label.is_none() {
+            return Vec::new();
+        }
+        self.catalog.charts(|chart| {
+            let version = label.and_then(|label| label.strip_prefix(string(&chart["name"]))?.strip_prefix('-'));
+            stored.map_or(version.is_some_and(|one| one.starts_with(|first: char| first.is_ascii_digit())), |name| {
+                *name == chart["name"]
+            })
+        })
+    }
+
+    /// The workload's release with one values file.
+    fn helm_build(&self, file: &str) -> Build {
+        let (around, named) = (self.snapshot.files.chart_of(file), self.local_charts());
+        let chart = around.filter(|chart| named.is_empty() || named.contains(chart));
+        let chart = chart.or_else(|| named.first().copied().filter(|_| named.len() == 1));
+        let is_default = chart.is_some_and(|chart| file == child(chart, "values.yaml"));
+        Build::Helm(HelmBuild {
+            chart: chart.map_or(ChartSource::Unknown, |chart| ChartSource::Local(chart.to_owned())),
+            release: self.release_name().to_owned(),
+            namespace: self.workload.namespace.clone(),
+            inherits: true,
+            files: if is_default { Vec::new() } else { vec![file.to_owned()] },
+            ..HelmBuild::default()
+        })
+    }
+
+    /// The builds that may have installed the workload's chart.
+    fn installed_charts(&self) -> Vec<Build> {
+        let charts = self.local_charts();
+        let Some(config) = self.live.release.as_ref().map(|release| &release["config"]) else {
+            let builds = charts
+                .iter()
+                .flat_map(|chart| self.catalog.chart_builds(chart, self.release_name(), &self.workload.namespace));
+            return builds.collect();
+        };
+        if leaves(config).is_empty() {
+            return charts.iter().map(|chart| self.helm_build(&child(chart, "values.yaml"))).collect();
+        }
+        // Only a file that accounts for all stored values is known to belong to this release alone.
+        let keys = config.as_object().into_iter().flatten().map(|(key, _)| key).collect::<Vec<_>>();
+        let texts = self.snapshot.files.texts().filter(|(_, text)| keys.iter().all(|key| text.contains(*key)));
+        let is_installed = |values: &Value| {
+            let has_keys = keys.iter().all(|key| values.get(key).is_some());
+            has_keys
+                && contradictions(values, config) == 0
+                && leaves(config).keys().all(|path| !json::get(values, path).is_null())
+        };
+        let is_default = |file: &str| charts.iter().any(|chart| file == child(chart, "values.yaml"));
+        let files = texts
+            .map(|(file, _)| file)
+            .filter(|file| !is_default(file) && self.snapshot.documents(file).iter().any(is_installed));
+        files.map(|file| self.helm_build(file)).collect()
+    }
+
+    fn narrow_down(&self, pipelines: Vec<Pipeline>) -> Result<SelectedSource, PlacementError> {
+        let resolve = |pipeline: Pipeline| Some((pipeline.resolve(self.catalog, self.snapshot)?, pipeline));
+        let mut candidates = pipelines.into_iter().filter_map(resolve).collect::<Vec<_>>();
+        // Only builds of the same source are alternatives: an Application can have several sources.
+        if candidates
+            .windows(2)
+            .all(|pair| pair[0].1.hops.last().map(|hop| hop.source) == pair[1].1.hops.last().map(|hop| hop.source))
+            && self.choice.path().is_none()
+        {
+            keep_closest(&mut candidates, |(resolved, _)| self.owner_distance(resolved));
+        }
+        let (mut found, mut gap) = (Vec::new(), None);
+        for (resolved, pipeline) in candidates {
+            let leaf = narrow(self.catalog, &resolved.leaf, &self.definitions());
+            let output = self.catalog.renderer.render(self.snapshot, &leaf, self.live.release.as_ref());
+            let rendered = self.position(&output.objects).map(|index| output.objects[index].clone());
+            let is_named =
+                self.live.owner().is_some() || self.live.release.is_some() || self.choice.values_file.is_some();
+            if rendered.is_some() || is_named && output.gap.is_some() && matches!(leaf, Build::Helm(_)) {
+                found.push(SelectedSource { pipeline, resolved, rendered, doubt: None });
+            } else {
+                gap = gap.or_else(|| output.gap.clone());
+            }
+        }
+        let workload = self.workload.clone();
+        if found.is_empty() {
+            return Err(match gap {
+                Some(reason) => PlacementError::Unrenderable { workload, reason },
+                None => PlacementError::Absent { workload },
+            });
+        }
+        self.choose(found)
+    }
+
+    fn choose(&self, mut found: Vec<SelectedSource>) -> Result<SelectedSource, PlacementError> {
+        let workload = self.workload.clone();
+        if let Some(path) = self.choice.path() {
+            let origin = found[0].pipeline.label();
+            let file = self.snapshot.files.kustomization(path).unwrap_or_else(|| path.to_owned());
+            let below =
+                self.snapshot.files.under(path).filter(|_| file == path).chain([file.as_str()]).collect::<Vec<_>>();
+            found.retain(|one| below.iter().any(|file| one.resolved.reads(self.catalog, file)));
+            if found.is_empty() {
+                return Err(PlacementError::NotRead { workload, file: path.to_owned(), origin });
+            }
+            prefer(&mut found, |one| one.resolved.builds().any(|build| build.label() == file));
+        }
+        prefer(&mut found, |one| one.rendered.is_some());
+        prefer(&mut found, |one| one.rendered.as_ref().and_then(json::namespace).is_some());
+        keep_closest(&mut found, |one| self.owner_distance(&one.resolved));
+        keep_closest(&mut found, |one| {
+            one.rendered.as_ref().map_or(0, |one| workload_distance(one, &self.live.workload))
+        });
+        // A named file that all candidates read is the same edit for each of them.
+        let is_one_edit = self.choice.path().is_some_and(|path| self.snapshot.has(path) && !is_kustomization(path));
+        if found.len() > 1 && !(is_one_edit && self.choice.allow_shared) {
+            return Err(PlacementError::Ambiguous {
+                workload,
+                origins: found.iter().map(|one| one.pipeline.label()).collect(),
+            });
+        }
+        Ok(found.swap_remove(0))
+    }
+
+    /// The distance of a pipeline's builds from the live owners and the installed release.
+    fn owner_distance(&self, resolved: &ResolvedPipeline) -> usize {
+        let builds = |owner| self.catalog.sources.builds(self.snapshot.files, owner, &[]);
+        let live = self.live.owners.iter().flat_map(builds).flatten();
+        let closest = |live: Build| resolved.builds().map(|build| build_distance(build, &live)).min();
+        let stored = match (&resolved.leaf, &self.live.release) {
+            (Build::Helm(helm), Some(release)) => distance(&user_values(self.snapshot, helm), &release["config"]),
+            _ => 0,
+        };
+        live.filter_map(closest).sum::<usize>() + stored
+    }
+}
+
+/// Keeps the candidates with a property, if there are any.
+fn prefer<T>(candidates: &mut Vec<T>, is_better: impl Fn(&T) -> bool) {
+    if candidates.iter().any(&is_better) {
+        candidates.retain(is_better);
+    }
+}

@@ -1,0 +1,395 @@
+//! Candidate locations for a container's resources, in order of preference. They are guesses: only a render confirms one.
+
+use serde_json::{Value, json};
+
+use crate::core::resources::{ContainerResources, Key};
+use crate::manifest::export::yaml;
+use crate::manifest::kustomization;
+use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
+use crate::repository::discovery::catalog::may_become;
+use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
+use crate::repository::discovery::select::Lookup;
+use crate::repository::files::{Edits, child, folder, is_kustomization, is_yaml};
+use crate::repository::json::{self, JsonPath, items, key, last_key, string};
+use crate::repository::live::OwnerKind;
+use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+
+/// The keys under which app-of-apps charts commonly take the values of one application.
+const VALUES_KEYS: [&str; 3] = ["helmValues", "values", "valuesObject"];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Preference {
+    /// It already sets the resources.
+    Existing,
+    /// It configures this workload.
+    Nearby,
+    /// A new section or patch.
+    New,
+    /// A lower layer of values or an unrelated patch, which other environments are likely to read or copy.
+    LastResort,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EditLocation {
+    pub file: String,
+    pub path: JsonPath,
+    pub shape: Shape,
+    pub preference: Preference,
+    /// The files to write first: a new patch, and the kustomization that lists it.
+    pub setup: Edits,
+}
+
+impl EditLocation {
+    pub fn new(file: &str, path: JsonPath, shape: Shape, preference: Preference) -> Self {
+        Self { file: file.to_owned(), path, shape, preference, setup: Edits::new() }
+    }
+}
+
+/// A YAML document in a file or in one of its block scalars.
+struct SourceDocument {
+    file: String,
+    path: JsonPath,
+    value: Value,
+}
+
+impl SourceDocument {
+    fn location(&self, path: &[Segment], shape: Shape, preference: Preference) -> EditLocation {
+        EditLocation::new(&self.file, [&self.path, path].concat(), shape, preference)
+    }
+
+    /// Whether it is a manifest of the object, or a patch that a `target` may point at it.
+    fn may_define(&self, object: &Value) -> bool {
+        let spec = &self.value["spec"];
+        let is_patch = ["selector", "interval", "project"].iter().all(|field| spec[field].is_null());
+        self.value["kind"] == object["kind"] && (is_patch || may_become(json::name(&self.value), json::name(object)))
+    }
+}
+
+/// The documents in the files that a pipeline's manifest builds read, highest precedence first.
+fn documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<SourceDocument> {
+    let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
+    let files =
+        manifests.flat_map(|build| lookup.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
+    let mut found = Vec::new();
+    for file in files.filter(|file| is_yaml(file) && lookup.snapshot.files.link(file).is_none()) {
+        let text = lookup.snapshot.yaml(&file);
+        if keywords.iter().any(|word| text.contains(word)) {
+            let start = found.len();
+            collect(&file, &[], &text, &mut found);
+            found[start..].reverse();
+        }
+    }
+    found
+}
+
+fn collect(file: &str, prefix: &[Segment], text: &str, found: &mut Vec<SourceDocument>) {
+    for (index, value) in json_documents(text).into_iter().enumerate() {
+        let mut path = [prefix, &[Segment::Document(index)]].concat();
+        json::walk(&value, &mut path, &mut |path, node| {
+            let is_patch = last_key(path) == "patch" || last_key(&path[..path.len() - 1]) == "patchesStrategicMerge";
+            if let Some(text) = node.as_str().filter(|_| is_patch) {
+                collect(file, path, text, found);
+            }
+        });
+        found.push(SourceDocument { file: file.to_owned(), path, value });
+    }
+}
+
+/// The values of the JSON patch operations that set `target`, a part of it, or something that contains it.
+fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) -> Vec<EditLocation> {
+    let segment = |part: &str| part.parse().map_or_else(|_| key(part), Segment::Index);
+    let mut found = Vec::new();
+    for (index, operation) in items(&document.value).iter().enumerate().rev().filter(|(_, one)| one["op"] != "test") {
+        let pointer = string(&operation["path"]).split('/').skip(1).map(segment).collect::<Vec<_>>();
+        let mut add = |path: &[Segment], shape| {
+            if let Some(rest) = path.strip_prefix(pointer.as_slice()).filter(|_| !operation["value"].is_null()) {
+                found.push(document.location(
+                    &[&[Segment::Index(index), key("value")], rest].concat(),
+                    shape,
+                    Preference::Existing,
+                ));
+            }
+        };
+        if pointer.len() <= target.len() {
+            add(target, shape);
+        } else if shape == Shape::Block {
+            for key in Key::ALL {
+                add(&[target, &json::key_path(key)].concat(), Shape::Quantity(key));
+            }
+        }
+    }
+    found
+}
+
+/// Locations for a container of a workload that comes from manifests.
+pub fn in_manifests(
+    lookup: &Lookup<'_>,
+    resolved: &ResolvedPipeline,
+    workload: &Value,
+    container: &str,
+    wanted: &ContainerResources,
+) -> Vec<EditLocation> {
+    let leaf = narrow(lookup.catalog, &resolved.leaf, &lookup.definitions());
+    let builds = resolved.parents.last().map(|stage| &stage.build).into_iter().chain([&leaf]).collect::<Vec<_>>();
+    let documents = documents(lookup, &builds, &["ontainers"]);
+    let is_wanted = |(_, one): &(JsonPath, &Value)| one["name"] == container;
+    let target = json::containers(workload).find(is_wanted).map(|(path, _)| [path, vec![key("resources")]].concat());
+    let mut found = Vec::new();
+    for document in &documents {
+        found.extend(in_json_patch(document, target.as_deref().unwrap_or_default(), Shape::Block));
+        let appended =
+            items(&document.value).iter().enumerate().filter(|(_, one)| string(&one["path"]).ends_with("ontainers/-"));
+        let appended = appended.map(|(index, one)| (vec![Segment::Index(index), key("value")], &one["value"]));
+        let listed = json::containers(&document.value).filter(|_| document.may_define(workload));
+        for (path, node) in listed.chain(appended).filter(is_wanted) {
+            // A patch for something else, such as the image, may be copied between environments on promotion.
+            let is_unrelated =
+                document.value["spec"]["selector"].is_null() && node.as_object().is_some_and(|fields| fields.len() > 1);
+            let preference = match (node["resources"].is_null(), is_unrelated) {
+                (false, _) => Preference::Existing,
+                (true, false) => Preference::Nearby,
+                (true, true) => Preference::LastResort,
+            };
+            found.push(document.location(&path, Shape::Container, preference));
+        }
+    }
+    if lookup.workload.kind.merges_containers() {
+        // Kustomize moves the containers that a patch names to the front, so it also names those before them.
+        let mut spec = json!({});
+        let mut own_path = Vec::new();
+        for list in ["containers", "initContainers"] {
+            let all = items(&workload["spec"]["template"]["spec"][list]);
+            let Some(last) = all.iter().rposition(|one| wanted.contains_key(string(&one["name"]))) else { continue };
+            spec["template"]["spec"][list] = all[..=last].iter().map(|one| json!({"name": one["name"]})).collect();
+        }
+        own_path.extend(target.iter().flat_map(|path| &path[..path.len() - 1]).cloned());
+        found.extend(new_patches(lookup, &leaf, &documents, workload, &spec, &own_path, Shape::Container));
+    }
+    found
+}
+
+/// A new strategic merge patch in the deployed kustomization, once for each identity that the object may have there.
+fn new_patches(
+    lookup: &Lookup<'_>,
+    build: &Build,
+    documents: &[SourceDocument],
+    object: &Value,
+    spec: &Value,
+    path: &[Segment],
+    shape: Shape,
+) -> Vec<EditLocation> {
+    let Build::Manifests(manifests) = build else { return Vec::new() };
+    let definitions = lookup.catalog.definitions(string(&object["kind"]), json::name(object));
+    let mut found = Vec::new();
+    for file in manifests.entries.iter().filter(|entry| is_kustomization(entry)) {
+        let (inputs, text) = (lookup.catalog.inputs(&Build::of_file(file)), lookup.snapshot.yaml(file));
+        let Ok(read) = kustomization::read(&text) else { continue };
+        if !inputs.has_remote && !definitions.iter().any(|definition| inputs.files.contains(*definition)) {
+            continue;
+        }
+        let name = json::name(object).strip_prefix(&read.prefix).and_then(|name| name.strip_suffix(&read.suffix));
+        let name = name.unwrap_or_else(|| json::name(object));
+        let defined = documents.iter().rev().filter(|one| one.value["kind"] == object["kind"]).map(|one| &one.value);
+        let defined =
+            defined.filter(|one| may_become(json::name(one), name)).map(|one| (json::name(one), json::namespace(one)));
+        for (name, namespace) in defined.take(1).chain([(name, None), (name, json::namespace(object))]) {
+            let names = (1..)
+                .map(|n| if n == 1 { format!("{name}-resources.yaml") } else { format!("{name}-resources-{n}.yaml") });
+            let patch =
+                names.take(100).find(|patch| !lookup.snapshot.has(&child(folder(file), patch))).unwrap_or_default();
+            let Ok(listed) = kustomization::with_patch(&text, &patch) else { continue };
+            let mut skeleton =
+                json!({"apiVersion": object["apiVersion"], "kind": object["kind"], "metadata": {"name": name}});
+            if let Some(namespace) = namespace {
+                skeleton["metadata"]["namespace"] = json!(namespace);
+            }
+            if !spec.is_null() {
+                skeleton["spec"] = spec.clone();
+            }
+            let patch = child(folder(file), &patch);
+            let location = EditLocation::new(&patch, [&[Segment::Document(0)], path].concat(), shape, Preference::New);
+            found.push(EditLocation { setup: [(file.clone(), listed), (patch, yaml(&skeleton))].into(), ..location });
+        }
+    }
+    found
+}
+
+/// Locations for the key at `path` in the Helm values of a pipeline.
+pub fn in_values(
+    lookup: &Lookup<'_>,
+    resolved: &ResolvedPipeline,
+    path: &[Segment],
+    shape: Shape,
+) -> Vec<EditLocation> {
+    let Build::Helm(helm) = &resolved.leaf else { return Vec::new() };
+    let mut layers = Layers { lookup, path, shape, found: Vec::new() };
+    if let Some((parent, upstream)) = resolved.parents.split_last() {
+        match &parent.build {
+            Build::Helm(root) => layers.app_of_apps(root, &parent.owner, &helm.values),
+            _ => layers.owner_manifests(parent, upstream.last()),
+        }
+    }
+    // A HelmRelease's chart files are shared by design; its own values are inline.
+    if resolved.parents.last().is_none_or(|parent| OwnerKind::of(&parent.owner) != Some(OwnerKind::HelmRelease)) {
+        // Without declared environments, there is no way to tell which other releases read the lower layers.
+        let is_named = |file: &str| lookup.choice.path() == Some(file);
+        for (depth, file) in values_files(lookup, helm).iter().enumerate() {
+            if depth == 0 || !resolved.parents.is_empty() || is_named(file) {
+                let is_defaults = depth > 0 || file.ends_with("/values.yaml") && helm.files.is_empty();
+                layers.file(file, is_defaults);
+            }
+        }
+    }
+    layers.found
+}
+
+/// The existing values files of a build, highest precedence first.
+fn values_files(lookup: &Lookup<'_>, helm: &HelmBuild) -> Vec<String> {
+    let defaults = match &helm.chart {
+        ChartSource::Local(chart) => Some(child(chart, "values.yaml")),
+        _ => None,
+    };
+    let files = helm.files.iter().rev().cloned().chain(defaults).filter(|file| lookup.snapshot.has(file));
+    files.map(|file| lookup.snapshot.files.resolve(&file).to_owned()).collect()
+}
+
+/// Collects the locations of one values key in each layer of values.
+struct Layers<'a> {
+    lookup: &'a Lookup<'a>,
+    path: &'a [Segment],
+    shape: Shape,
+    found: Vec<EditLocation>,
+}
+
+impl Layers<'_> {
+    /// Adds the layer at `prefix`, which holds `values`: a map, YAML in a string, or nothing yet.
+    fn add(&mut self, file: &str, prefix: &[Segment], values: &Value) {
+        if let Some(text) = values.as_str() {
+            let inner = json_documents(text).into_iter().next().unwrap_or_default();
+            return self.add(
+                file,
+                &[prefix, &[Segment::Document(0)]].concat(),
+                if inner.is_string() { &Value::Null } else { &inner },
+            );
+        }
+        let preference = match (values.is_null() && prefix.len() > 1, json::get(values, self.path).is_null()) {
+            (true, _) => Preference::New,
+            (false, true) => Preference::Nearby,
+            (false, false) => Preference::Existing,
+        };
+        self.found.push(EditLocation::new(file, [prefix, self.path].concat(), self.shape, preference));
+    }
+
+    fn file(&mut self, file: &str, is_defaults: bool) {
+        let documents = self.lookup.snapshot.documents(file);
+        let index = documents.iter().rposition(|values| !json::get(values, self.path).is_null());
+        let index = index.or_else(|| documents.iter().rposition(Value::is_object)).unwrap_or_default();
+        self.add(file, &[Segment::Document(index)], documents.get(index).unwrap_or(&Value::Null));
+        if let Some(last) = self.found.last_mut().filter(|_| is_defaults) {
+            last.preference = Preference::LastResort;
+        }
+    }
+
+    /// The inline values in the manifests and patches of an Application or `HelmRelease`.
+    fn owner_manifests(&mut self, parent: &ParentStage, upstream: Option<&ParentStage>) {
+        let (owner, lookup) = (&parent.owner, self.lookup);
+        let has_values_from = owner["spec"]["valuesFrom"].is_array();
+        let builds = upstream.into_iter().chain([parent]).map(|stage| &stage.build).collect::<Vec<_>>();
+        let documents =
+            documents(lookup, &builds, &[if has_values_from { "" } else { string(&owner["kind"]) }, "/spec/"]);
+        let prefixes = values_prefixes(owner);
+        for document in &documents {
+            for prefix in &prefixes {
+                self.found.extend(in_json_patch(document, &[prefix, self.path].concat(), self.shape));
+                if document.may_define(owner) {
+                    self.parameters(document, &prefix[..prefix.len() - 1]);
+                    self.add(
+                        &document.file,
+                        &[&document.path[..], prefix].concat(),
+                        json::get(&document.value, prefix),
+                    );
+                }
+            }
+            // The sources of a ConfigMap in `valuesFrom`: a generator's file, or a literal.
+            if has_values_from
+                && document.value.is_object()
+                && document.value["kind"].is_null()
+                && !is_kustomization(&document.file)
+            {
+                self.add(&document.file, &document.path, &document.value);
+            }
+            let references =
+                items(&owner["spec"]["valuesFrom"]).iter().filter(|one| one["name"] == json::name(&document.value));
+            for reference in references.filter(|_| document.value["kind"] == "ConfigMap") {
+                let data = [key("data"), key(reference["valuesKey"].as_str().unwrap_or("values.yaml"))];
+                self.add(&document.file, &[&document.path[..], &data].concat(), json::get(&document.value, &data));
+            }
+        }
+        if OwnerKind::of(owner) == Some(OwnerKind::HelmRelease) {
+            let path = [&segments("spec.values"), self.path].concat();
+            self.found.extend(new_patches(lookup, &parent.build, &documents, owner, &Value::Null, &path, self.shape));
+        }
+    }
+
+    /// The entries of an Application's `helm.parameters` that set the key.
+    fn parameters(&mut self, document: &SourceDocument, helm: &[Segment]) {
+        let name =
+            |key| if self.shape == Shape::Block { format!("{}.{key}", dotted(self.path)) } else { dotted(self.path) };
+        for (index, parameter) in items(&json::get(&document.value, helm)["parameters"]).iter().enumerate() {
+            let keys = Key::ALL.into_iter().filter(|key| [Shape::Block, Shape::Quantity(*key)].contains(&self.shape));
+            for resource in keys.filter(|key| parameter["name"] == name(*key)) {
+                let path = [helm, &[key("parameters"), Segment::Index(index), key("value")]].concat();
+                self.found.push(document.location(&path, Shape::Quantity(resource), Preference::Existing));
+            }
+        }
+    }
+
+    /// The entry for an Application in the values of the chart that renders it. `inline`: the Application's own values.
+    fn app_of_apps(&mut self, root: &HelmBuild, application: &Value, inline: &Value) {
+        let is_named = |name: &str| may_become(name, json::name(application));
+        for file in values_files(self.lookup, root) {
+            let mut entries = Vec::new();
+            let values = self.lookup.snapshot.documents(&file).into_iter().next().unwrap_or_default();
+            json::walk(&values, &mut vec![Segment::Document(0)], &mut |path, node| {
+                let name = node["name"].as_str().unwrap_or_else(|| last_key(path));
+                entries.extend(
+                    (node.is_object() && is_named(name)).then(|| (name.len(), path.len(), path.to_vec(), node)),
+                );
+            });
+            // The longest name fits best; deeper matches are references to the application.
+            entries.sort_by_key(|(length, depth, ..)| (std::cmp::Reverse(*length), *depth));
+            let Some((.., entry, node)) = entries.first() else { continue };
+            json::walk(node, &mut entry.clone(), &mut |path, node| {
+                let is_passed_on =
+                    node.as_object().is_some_and(|fields| fields.keys().all(|key| inline.get(key).is_some()));
+                if path.len() <= entry.len() + 3
+                    && (is_passed_on && node != &json!({}) || VALUES_KEYS.contains(&last_key(path)))
+                {
+                    self.add(&file, path, node);
+                } else if last_key(path) == "helm" && node["values"].is_null() && node["valuesObject"].is_null() {
+                    self.add(&file, &[path, &[key("valuesObject")]].concat(), &Value::Null);
+                }
+            });
+            for name in VALUES_KEYS.into_iter().filter(|name| node[name].is_null()) {
+                self.add(&file, &[entry.as_slice(), &[key(name)]].concat(), &Value::Null);
+            }
+        }
+    }
+}
+
+/// The paths of the inline values in an owner.
+fn values_prefixes(owner: &Value) -> Vec<JsonPath> {
+    if OwnerKind::of(owner) == Some(OwnerKind::HelmRelease) {
+        return vec![segments("spec.values")];
+    }
+    let several = (0..items(&owner["spec"]["sources"]).len()).map(|index| segments(&format!("spec.sources[{index}]")));
+    let sources = several.chain([segments("spec.source")]).filter(|path| json::get(owner, path).is_object());
+    let prefix = |source: JsonPath| {
+        let helm = &json::get(owner, &source)["helm"];
+        // `valuesObject` replaces `values` entirely.
+        let field =
+            if helm["values"].is_string() && helm["valuesObject"].is_null() { "values" } else { "valuesObject" };
+        [source, vec![key("helm"), key(field)]].concat()
+    };
+    sources.map(prefix).collect()
+}

@@ -1,0 +1,7 @@
+//! The search for an edit that gives one workload its values and changes nothing else.
+
+mod generated;
+mod locations;
+mod probe;
+pub mod search;
+mod verify;

@@ -1,0 +1,193 @@
+//! Discovery of the Helm values keys behind a container's resources: each candidate key is set to a marker quantity, and
+//! the render shows which marker reaches the container.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use regex::Regex;
+use serde_json::{Value, json};
+
+use crate::core::resources::{Key, Resources};
+use crate::manifest::path::{Segment, Shape, dotted, segments};
+use crate::repository::discovery::select::Lookup;
+use crate::repository::json::{self, JsonPath, key, last_key};
+use crate::repository::render::build::{Build, HelmBuild};
+use crate::repository::render::helm::{effective_values, template_texts};
+
+/// The first marker, in millicores or MiB. No real chart default is this odd.
+const FIRST_MARKER: usize = 70_001;
+
+/// The most candidates that are rendered one by one if a chart rejects them together.
+const MAX_SINGLE_PROBES: usize = 12;
+
+static REFERENCE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\.Values((?:\.\w+)+)").expect("the pattern is valid"));
+
+/// A values path, and whether it holds a resources block or a single CPU or memory quantity.
+type Candidate = (JsonPath, Shape);
+
+/// The values paths that set the `wanted` keys of a container.
+pub fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, wanted: &Resources) -> Vec<Candidate> {
+    let release = lookup.live.release.as_ref();
+    let values = effective_values(lookup.snapshot, helm, release);
+    let inputs = lookup.catalog.inputs(&Build::Helm(helm.clone()));
+    let mut known = existing(&values);
+    known.extend(template_texts(lookup.snapshot, &inputs.ordered, release).iter().flat_map(|text| referenced(text)));
+    known.retain(|(path, shape)| *shape != Shape::Block || is_map_or_absent(&values, path));
+    let all = known.iter().cloned().chain(guessed(&values, &lookup.workload.name)).collect::<BTreeSet<_>>();
+    let singles = known.iter().take(MAX_SINGLE_PROBES).map(|candidate| BTreeSet::from([candidate.clone()]));
+    let mut attempts = [all, known.clone()].into_iter().chain(singles);
+    let found = attempts.find_map(|candidates| {
+        let candidates = candidates.into_iter().collect::<Vec<_>>();
+        let build = Build::Helm(with_markers(helm, &values, &candidates));
+        let output = lookup.catalog.renderer.render(lookup.snapshot, &build, release);
+        let rendered = json::container_resources(&output.objects[lookup.position(&output.objects)?], container)?;
+        let source = |key: Key| {
+            let index =
+                (0..candidates.len()).find(|index| json::quantity(key, &marker(*index, key)) == rendered.get(key))?;
+            let (path, shape) = candidates[index].clone();
+            Some((path, if shape == Shape::Block { shape } else { Shape::Quantity(key) }))
+        };
+        let found = wanted.present().filter_map(|(key, _)| source(key)).collect::<BTreeSet<_>>();
+        // If several candidates rendered and none arrived, fewer of them will not arrive either.
+        (!found.is_empty() || candidates.len() > 1).then_some(found)
+    });
+    found.unwrap_or_default().into_iter().collect()
+}
+
+fn marker(index: usize, key: Key) -> Value {
+    json!(format!("{}{}", FIRST_MARKER + index, if key.is_cpu() { "m" } else { "Mi" }))
+}
+
+fn with_markers(helm: &HelmBuild, values: &Value, candidates: &[Candidate]) -> HelmBuild {
+    let mut helm = helm.clone();
+    for (path, value) in std::mem::take(&mut helm.parameters) {
+        json::set(&mut helm.values, &segments(&path), value);
+    }
+    for (path, _) in candidates {
+        // Helm replaces lists instead of merging them.
+        if let Some(list) = path.iter().position(|segment| matches!(segment, Segment::Index(_))).map(|at| &path[..at]) {
+            json::set(&mut helm.values, list, json::get(values, list).clone());
+        }
+    }
+    for (index, (path, shape)) in candidates.iter().enumerate() {
+        if let Shape::Quantity(key) = shape {
+            json::set(&mut helm.values, path, marker(index, *key));
+            continue;
+        }
+        for key in Key::ALL {
+            json::set(&mut helm.values, &[path.clone(), json::key_path(key)].concat(), marker(index, key));
+        }
+    }
+    helm
+}
+
+pub fn is_block(value: &Value) -> bool {
+    value["requests"].is_object() || value["limits"].is_object()
+}
+
+fn is_map_or_absent(values: &Value, path: &[Segment]) -> bool {
+    let is_container =
+        |depth| matches!(json::get(values, &path[..depth]), Value::Object(_) | Value::Array(_) | Value::Null);
+    (0..path.len()).all(is_container) && matches!(json::get(values, path), Value::Object(_) | Value::Null)
+}
+
+fn names_block(key: &str) -> bool {
+    key.to_lowercase().ends_with("resources")
+}
+
+/// The resource that a flat key is named after, as one of its keys.
+fn flat_resource(path: &[Segment]) -> Option<Key> {
+    let name = dotted(&path[path.len().saturating_sub(2)..]).to_lowercase();
+    [("cpu", Key::RequestsCpu), ("mem", Key::RequestsMemory)]
+        .into_iter()
+        .find(|(word, _)| name.contains(word))
+        .map(|(_, key)| key)
+}
+
+fn mentions_bound(path: &[Segment]) -> bool {
+    let name = dotted(path).to_lowercase();
+    ["request", "limit", "resource"].iter().any(|word| name.contains(word))
+}
+
+fn existing(values: &Value) -> BTreeSet<Candidate> {
+    let mut found = BTreeSet::new();
+    json::walk(values, &mut Vec::new(), &mut |path, value| {
+        let is_in_block = path.len() > 2 && ["requests", "limits"].contains(&last_key(&path[..path.len() - 1]));
+        if !path.is_empty() && (is_block(value) || names_block(last_key(path))) {
+            found.insert((path.to_vec(), Shape::Block));
+        } else if let Some(key) = flat_resource(path).filter(|_| !is_in_block) {
+            let is_quantity = json::quantity(key, value).is_some();
+            if is_quantity && value.is_string()
+                || mentions_bound(path) && (is_quantity || value.is_null() || value == "")
+            {
+                found.insert((path.to_vec(), Shape::Quantity(key)));
+            }
+        }
+    });
+    found
+}
+
+/// The keys that a template reads, which need not have a default.
+fn referenced(template: &str) -> Vec<Candidate> {
+    let candidate = |reference: &str| {
+        let path = segments(reference);
+        let is_part = |depth: usize| ["requests", "limits"].contains(&last_key(&path[..=depth]));
+        match (1..path.len()).find(|depth| is_part(*depth)) {
+            Some(depth) => Some((path[..depth].to_vec(), Shape::Block)),
+            None if names_block(last_key(&path)) => Some((path, Shape::Block)),
+            None => flat_resource(&path).filter(|_| mentions_bound(&path)).map(|key| (path, Shape::Quantity(key))),
+        }
+    };
+    REFERENCE.captures_iter(template).filter_map(|captures| candidate(&captures[1])).collect()
+}
+
+/// By convention, `resources` is at the top level, beside an `image`, or in the entry that the workload is named after.
+fn guessed(values: &Value, workload: &str) -> Vec<Candidate> {
+    let mut found = Vec::new();
+    json::walk(values, &mut Vec::new(), &mut |path, value| {
+        let name = value["name"].as_str().unwrap_or_else(|| last_key(path));
+        let is_entry = value.is_object() && workload.ends_with(&format!("-{name}"));
+        if (path.is_empty() || is_entry || !value["image"].is_null()) && value["resources"].is_null() {
+            found.push(([path, &[key("resources")]].concat(), Shape::Block));
+        }
+    });
+    found
+}
+
+/// For a chart that cannot be rendered: the one resources block whose quantities are those of the live container.
+/// Its path must contain what the workload's name adds to those of the release and chart, or other workloads may read it too.
+pub fn matching_block(
+    lookup: &Lookup<'_>,
+    release: &str,
+    values: &Value,
+    container: &str,
+    wanted: &Resources,
+) -> Option<JsonPath> {
+    let live = json::container_resources(&lookup.live.workload, container)?;
+    let common = format!("{release}-{}", lookup.live.label("helm.sh/chart").unwrap_or_default());
+    let own_words = lookup.workload.name.split('-').filter(|word| !common.split('-').any(|one| one == *word));
+    let (own_words, mut blocks) = (own_words.collect::<Vec<_>>(), Vec::new());
+    json::walk(values, &mut Vec::new(), &mut |path, value| {
+        let block = json::resources(value);
+        let agrees = block.present().all(|(key, value)| [live.get(key), wanted.get(key)].contains(&Some(value)));
+        let names_other = path
+            .windows(2)
+            .any(|pair| last_key(&pair[..1]).ends_with("ontainers") && !["", container].contains(&last_key(pair)));
+        let is_specific = || own_words.iter().all(|word| dotted(path).to_lowercase().contains(word));
+        if !block.is_empty() && agrees && !names_other && is_specific() {
+            blocks.push(path.to_vec());
+        }
+    });
+    let has_key = |path: &JsonPath, is_wanted: &dyn Fn(&str) -> bool| {
+        path.iter().any(|segment| matches!(segment, Segment::Key(key) if is_wanted(key)))
+    };
+    let name = &lookup.workload.name;
+    let is_workload = |key: &str| name == key || name.ends_with(&format!("-{key}"));
+    for is_wanted in [&is_workload as &dyn Fn(&str) -> bool, &|key| key == container] {
+        if blocks.iter().any(|path| has_key(path, is_wanted)) {
+            blocks.retain(|path| has_key(path, is_wanted));
+        }
+    }
+    blocks.pop().filter(|_| blocks.is_empty())
+}

@@ -1,0 +1,291 @@
+//! Tries candidate locations in order and keeps the first edit that passes verification.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+pub use super::generated::Generators;
+use super::generated::has_generated_header;
+use super::locations::{EditLocation, Preference, in_manifests, in_values};
+use super::probe::{is_block, matching_block, probe};
+use super::verify::{Verdict, Verifier};
+use crate::core::resources::{ContainerResources, Resources};
+use crate::manifest::gotmpl;
+use crate::manifest::inject::{Change, above_limit};
+use crate::manifest::path::{self, Segment, Shape, dotted, segments};
+use crate::repository::discovery::pipeline::narrow;
+use crate::repository::discovery::select::{Lookup, SelectedSource};
+use crate::repository::error::PlacementError;
+use crate::repository::files::{Edits, Snapshot, is_kustomization, is_template};
+use crate::repository::json::{self, JsonPath, key, string};
+use crate::repository::render::build::Build;
+use crate::repository::render::helm::effective_values;
+
+/// The most locations that are tried for one container.
+const MAX_LOCATIONS: usize = 24;
+
+/// The new contents of files, and their effect.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Placement {
+    pub files: Edits,
+    /// The contents that `files` replace. New files are absent.
+    pub before: Edits,
+    pub changes: Vec<Change>,
+    /// Why the result is not verified by rendering.
+    pub unverified: Option<String>,
+    /// Other environments and fields that change too, which `--allow-shared` permits.
+    pub shared_with: BTreeSet<String>,
+}
+
+struct Search<'a> {
+    verifier: Verifier<'a>,
+    generators: &'a Generators,
+    wanted: &'a ContainerResources,
+    /// The earlier edits of the repository, and those accepted so far.
+    edits: Edits,
+    /// The resources with `edits` applied.
+    current: ContainerResources,
+    shared_with: BTreeSet<String>,
+}
+
+/// Finds the edit that gives a workload the `wanted` resources. Writes nothing to the work tree.
+pub fn place(
+    lookup: Lookup<'_>,
+    generators: &Generators,
+    wanted: &ContainerResources,
+) -> Result<Placement, PlacementError> {
+    let selected = lookup.select()?;
+    let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
+    let output = lookup.catalog.renderer.render(lookup.snapshot, &leaf, lookup.live.release.as_ref());
+    let mut gaps = selected.resolved.parents.iter().filter_map(|stage| stage.output.gap.clone());
+    let unverified = output.gap.clone().or_else(|| gaps.next()).or_else(|| selected.doubt.clone());
+    let object = match (&selected.rendered, &leaf) {
+        (None, Build::Helm(helm)) => effective_values(lookup.snapshot, helm, lookup.live.release.as_ref()),
+        (rendered, _) => rendered.clone().unwrap_or_default(),
+    };
+    let block = |name: &String| {
+        Ok((name.clone(), block_path(&lookup, &selected, &object, name, wanted, output.gap.as_deref())?))
+    };
+    let blocks = wanted.keys().map(block).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
+    let mut verifier = Verifier { lookup, selected: &selected, blocks, goal: ContainerResources::new() };
+    let (current, mut changes) = (verifier.resources(&object), Vec::new());
+    for ((name, wanted), before) in wanted.iter().zip(current.values()) {
+        if let Some(reason) = above_limit(name, before, wanted) {
+            return Err(PlacementError::AboveLimit { origin: selected.pipeline.label(), reason });
+        }
+        verifier.goal.insert(name.clone(), before.overlaid(wanted));
+        let (workload, changed) = (lookup.workload.to_string(), wanted.changes_from(before));
+        changes.extend((!changed.is_empty()).then(|| Change {
+            workload,
+            container: name.clone(),
+            before: *before,
+            changed,
+        }));
+    }
+    let edits = lookup.snapshot.edits.clone();
+    let mut search = Search { verifier, generators, wanted, edits, current, shared_with: BTreeSet::new() };
+    wanted.keys().try_for_each(|container| search.container(container))?;
+    let Search { edits: mut files, shared_with, .. } = search;
+    files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
+    let before =
+        files.keys().filter_map(|file| Some((file.clone(), lookup.snapshot.text(file)?.into_owned()))).collect();
+    Ok(Placement { files, before, changes, unverified, shared_with })
+}
+
+/// The path of a container's resources in `object`: the rendered workload, or the values of an unrenderable chart.
+fn block_path(
+    lookup: &Lookup<'_>,
+    selected: &SelectedSource,
+    object: &Value,
+    container: &str,
+    wanted: &ContainerResources,
+    gap: Option<&str>,
+) -> Result<JsonPath, PlacementError> {
+    let (origin, name) = (selected.pipeline.label(), container.to_owned());
+    if selected.rendered.is_some() {
+        let found = json::containers(object).find(|(_, one)| one["name"] == container);
+        return found.map(|(path, _)| [path, vec![key("resources")]].concat()).ok_or_else(|| {
+            let present = json::containers(object).map(|(_, one)| string(&one["name"]).to_owned()).collect();
+            PlacementError::NoContainer { workload: lookup.workload.to_string(), container: name, origin, present }
+        });
+    }
+    if let Some(given) = lookup.choice.values_paths.get(container) {
+        // The given path starts at the top of the file, which may be above the values.
+        let layers = in_values(lookup, &selected.resolved, &[], Shape::Block);
+        let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.choice.path());
+        let path = layers.filter_map(|layer| below(&layer.path, given)).min_by_key(Vec::len);
+        let holds_block =
+            |node: &Value| node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty);
+        let path = path.filter(|path| holds_block(json::get(object, path)));
+        return path
+            .ok_or_else(|| PlacementError::NoEffect { container: name, origin: format!("{given} of {origin}") });
+    }
+    let usual = segments(&if wanted.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
+    let usual = (lookup.choice.values_file.is_some() && json::get(object, &usual).is_object()).then_some(usual);
+    let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release.as_str() } else { "" };
+    let found = matching_block(lookup, release, object, container, &wanted[container]).or(usual);
+    found.ok_or_else(|| PlacementError::UnknownKey { container: name, reason: gap.unwrap_or_default().to_owned() })
+}
+
+/// The rest of a `--values-path` after the path of a values layer.
+fn below(layer: &[Segment], given: &str) -> Option<JsonPath> {
+    segments(given).strip_prefix(segments(&dotted(layer)).as_slice()).filter(|rest| !rest.is_empty()).map(<[_]>::to_vec)
+}
+
+impl Search<'_> {
+    fn remaining(&self, container: &str) -> Resources {
+        self.wanted[container].changes_from(&self.current[container])
+    }
+
+    fn container(&mut self, container: &str) -> Result<(), PlacementError> {
+        if self.remaining(container).is_empty() {
+            return Ok(());
+        }
+        let Verifier { lookup, selected, .. } = &self.verifier;
+        let origin = match (lookup.choice.values_paths.get(container), lookup.choice.values_file.as_ref()) {
+            (Some(path), Some(file)) => format!("{path} of {file}"),
+            _ => selected.pipeline.label(),
+        };
+        let mut refusal = PlacementError::NoEffect { container: container.to_owned(), origin };
+        for location in self.locations(container) {
+            match self.attempt(&location, container) {
+                // A patch on top of generated output would hide later changes to its source.
+                Err(error @ PlacementError::Generated { generator: Some(_), .. }) => return Err(error),
+                Err(error) if error.rank() > refusal.rank() => refusal = error,
+                Ok(()) if self.remaining(container).is_empty() => return Ok(()),
+                _ => {}
+            }
+        }
+        Err(refusal)
+    }
+
+    fn locations(&self, container: &str) -> Vec<EditLocation> {
+        let (selected, choice) = (self.verifier.selected, self.verifier.lookup.choice);
+        let snapshot = Snapshot { edits: &self.edits, ..self.verifier.lookup.snapshot };
+        let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
+        let mut found =
+            match (&resolved.leaf, &selected.rendered, choice.values_paths.get(container).zip(choice.path())) {
+                (_, None, _) => in_values(lookup, resolved, &self.verifier.blocks[container], Shape::Block),
+                (_, _, Some((given, file))) => {
+                    let layers = in_values(lookup, resolved, &[], Shape::Block).into_iter();
+                    let layers = layers.filter_map(|layer| {
+                        Some(EditLocation { path: [layer.path.clone(), below(&layer.path, given)?].concat(), ..layer })
+                    });
+                    let path = |index| [vec![Segment::Document(index)], segments(given)].concat();
+                    let documents = 0..snapshot.documents(file).len().max(1);
+                    layers
+                        .chain(
+                            documents.map(|index| {
+                                EditLocation::new(file, path(index), Shape::Block, Preference::LastResort)
+                            }),
+                        )
+                        .collect()
+                }
+                (Build::Helm(helm), ..) => {
+                    let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
+                    keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape)).collect()
+                }
+                (_, Some(workload), _) => in_manifests(lookup, resolved, workload, container, self.wanted),
+            };
+        // `--file` may also just select the environment, by naming a file that holds no resources.
+        if let Some(file) = choice.path().filter(|file| !is_kustomization(file))
+            && (choice.values_file.is_some() || found.iter().any(|location| location.file == file))
+        {
+            found.retain(|location| location.file == file);
+        }
+        found.sort_by_key(|location| location.preference);
+        let mut unique = Vec::<EditLocation>::new();
+        for location in found {
+            let is_same =
+                |other: &EditLocation| EditLocation { preference: other.preference, ..location.clone() } == *other;
+            if !unique.iter().any(is_same) && (unique.len() < MAX_LOCATIONS || !location.setup.is_empty()) {
+                unique.push(location);
+            }
+        }
+        unique
+    }
+
+    /// Writes the remaining values at a location, and keeps those that take effect.
+    fn attempt(&mut self, location: &EditLocation, container: &str) -> Result<(), PlacementError> {
+        let remaining = self.remaining(container);
+        let mut values = remaining;
+        if let Shape::Quantity(key) = location.shape {
+            values = Resources::default();
+            values.set(key, remaining.get(key));
+        }
+        let mut has_copied_block = location.shape != Shape::Block;
+        while !values.is_empty() {
+            let edits = self.write(location, &values)?;
+            let base = self.verifier.lookup.snapshot.edits;
+            let edited = edits
+                .iter()
+                .filter(|(file, text)| base.get(*file) != Some(text))
+                .map(|(file, _)| file.as_str())
+                .collect();
+            let (current, shared) = match self.verifier.check(&edits, &edited) {
+                Verdict::Clean(current, shared) => (current, shared),
+                Verdict::Broken => return Ok(()),
+                // Some charts replace their default block instead of merging with it.
+                Verdict::SideEffect(field) if !has_copied_block && self.is_in_block(&field, container) => {
+                    (values, has_copied_block) = (self.verifier.goal[container], true);
+                    continue;
+                }
+                Verdict::SideEffect(field) => {
+                    return Err(PlacementError::SideEffect { file: location.file.clone(), field });
+                }
+            };
+            let overridden = values.changes_from(&current[container]);
+            if !overridden.is_empty() {
+                overridden.present().for_each(|(key, _)| values.set(key, None));
+                continue;
+            }
+            if current[container] != self.current[container] {
+                self.reject_generated(location)?;
+                self.reject_shared(&edits, &edited)?;
+                self.shared_with.extend(shared);
+                (self.edits, self.current) = (edits, current);
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    /// Whether a changed field is in the container's own resources.
+    fn is_in_block(&self, field: &str, container: &str) -> bool {
+        let workload = self.verifier.lookup.workload;
+        field.starts_with(&dotted(&self.verifier.blocks[container]))
+            && field.ends_with(&format!("{} {}", workload.kind.name(), workload.name))
+    }
+
+    fn write(&self, location: &EditLocation, values: &Resources) -> Result<Edits, PlacementError> {
+        let (mut edits, file) = (self.edits.clone(), &location.file);
+        edits.extend(location.setup.clone());
+        let text =
+            Snapshot { edits: &edits, ..self.verifier.lookup.snapshot }.text(file).unwrap_or_default().into_owned();
+        let set = if is_template(file) { gotmpl::set } else { path::set };
+        let new = set(&text, &location.path, location.shape, values)
+            .map_err(|fault| PlacementError::uneditable(fault, file, &text))?;
+        edits.insert(file.clone(), new);
+        Ok(edits)
+    }
+
+    fn reject_generated(&self, location: &EditLocation) -> Result<(), PlacementError> {
+        let snapshot = self.verifier.lookup.snapshot;
+        for file in location.setup.keys().chain([&location.file]) {
+            let generator = self.generators.of(snapshot, file);
+            if generator.is_some() || snapshot.text(file).is_some_and(|text| has_generated_header(&text)) {
+                return Err(PlacementError::Generated { file: file.clone(), generator });
+            }
+        }
+        Ok(())
+    }
+
+    fn reject_shared(&mut self, edits: &Edits, edited: &BTreeSet<&str>) -> Result<(), PlacementError> {
+        let Some((file, other)) = self.verifier.other_environment(edits, edited) else { return Ok(()) };
+        if !self.verifier.lookup.choice.allow_shared {
+            return Err(PlacementError::Shared { file, other });
+        }
+        self.shared_with.insert(other);
+        Ok(())
+    }
+}

@@ -1,0 +1,221 @@
+//! Verification of an edit by rendering: the workload gets its values, and nothing else changes in any environment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::manifest::path::{Segment, dotted};
+use crate::repository::discovery::catalog::DeclaredOwner;
+use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
+use crate::repository::discovery::select::{Lookup, SelectedSource};
+use crate::repository::files::{Edits, Snapshot, child, is_kustomization};
+use crate::repository::json::{self, JsonPath, differences, string};
+use crate::repository::render::Output;
+use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::render::helm::effective_values;
+
+pub struct Verifier<'a> {
+    pub lookup: Lookup<'a>,
+    pub selected: &'a SelectedSource,
+    /// The path of each container's resources block in the rendered workload or, for a chart that cannot be rendered, in
+    /// its values.
+    pub blocks: BTreeMap<String, JsonPath>,
+    /// The resources that each container must end up with.
+    pub goal: ContainerResources,
+}
+
+pub enum Verdict {
+    /// The resources that each container now has, and another field that `--allow-shared` lets change with them.
+    Clean(ContainerResources, Option<String>),
+    /// The edit breaks the render, or removes the workload from it.
+    Broken,
+    /// Another field changes.
+    SideEffect(String),
+}
+
+impl Verifier<'_> {
+    /// The output of the last build, and the index of the workload in it.
+    pub fn leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
+        let release = self.lookup.live.release.as_ref();
+        if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
+            return (Arc::new(Output { objects: vec![effective_values(snapshot, helm, release)], gap: None }), Some(0));
+        }
+        let output = self.lookup.catalog.renderer.render(snapshot, build, release);
+        let position = self.lookup.position(&output.objects);
+        (output, position)
+    }
+
+    /// Compares the pipeline before any edit with the pipeline after `edits`, which change the `edited` files.
+    pub fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Verdict {
+        let Lookup { catalog, snapshot: before, .. } = self.lookup;
+        let (after, old) = (Snapshot { edits, ..before }, &self.selected.resolved);
+        let Some(new) = self.selected.pipeline.resolve(catalog, after) else { return Verdict::Broken };
+        for (old, new) in
+            old.parents.iter().zip(&new.parents).filter(|(old, new)| !Arc::ptr_eq(&old.output, &new.output))
+        {
+            if old.output.gap != new.output.gap {
+                return Verdict::Broken;
+            }
+            let again = || {
+                let output = Arc::new(catalog.renderer.render_uncached(before, &old.build, None));
+                ParentStage { output, ..old.clone() }.siblings(before.files)
+            };
+            if let Some(field) =
+                first_change(&old.siblings(before.files), &new.siblings(before.files), |_, _| false, again)
+            {
+                return Verdict::SideEffect(field);
+            }
+        }
+        let focus = self.lookup.definitions().union(edited).copied().collect();
+        let builds = [&old.leaf, &new.leaf].map(|build| narrow(catalog, build, &focus));
+        let ((old, _), (new, position)) = (self.leaf(before, &builds[0]), self.leaf(after, &builds[1]));
+        let Some(position) = position.filter(|_| old.gap == new.gap) else { return Verdict::Broken };
+        let is_expected = |index, path: &[Segment]| index == position && self.is_at_goal(&new.objects[position], path);
+        let again = || match self.selected.rendered {
+            Some(_) => catalog.renderer.render_uncached(before, &builds[0], self.lookup.live.release.as_ref()).objects,
+            None => old.objects.clone(),
+        };
+        let is_quantity = |_, path: &[Segment]| Key::ALL.into_iter().any(|key| path.ends_with(&json::key_path(key)));
+        let is_allowed = || {
+            self.lookup.choice.allow_shared && first_change(&old.objects, &new.objects, is_quantity, again).is_none()
+        };
+        match first_change(&old.objects, &new.objects, is_expected, again) {
+            Some(field) if !is_allowed() => Verdict::SideEffect(field),
+            field => Verdict::Clean(self.resources(&new.objects[position]), field),
+        }
+    }
+
+    pub fn resources(&self, object: &Value) -> ContainerResources {
+        self.blocks.iter().map(|(name, path)| (name.clone(), json::resources(json::get(object, path)))).collect()
+    }
+
+    /// Whether `path` is a request or limit that has its final value.
+    fn is_at_goal(&self, object: &Value, path: &[Segment]) -> bool {
+        let has = |goal: &Resources, key: Key| {
+            goal.get(key).is_some() && json::quantity(key, json::get(object, path)) == goal.get(key)
+        };
+        self.blocks.iter().any(|(name, block)| {
+            let key =
+                Key::ALL.into_iter().find(|key| path.strip_prefix(block.as_slice()) == Some(&json::key_path(*key)));
+            key.zip(self.goal.get(name)).is_some_and(|(key, goal)| has(goal, key))
+        })
+    }
+
+    /// Another environment that `edits` would change, with the file that it shares.
+    pub fn other_environment(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Option<(String, String)> {
+        let after = Snapshot { edits, ..self.lookup.snapshot };
+        edited.iter().find_map(|file| {
+            let declared =
+                self.declared_readers(file).into_iter().find(|owner| self.changes_owner(owner, after, edited));
+            let undeclared =
+                || self.undeclared_readers(file).into_iter().find(|build| self.changes(build, build, after, edited));
+            let other = declared.map(|owner| owner.pipeline.label()).or_else(|| Some(undeclared()?.label()))?;
+            Some(((*file).to_owned(), other))
+        })
+    }
+
+    fn declared_readers(&self, file: &str) -> Vec<&DeclaredOwner> {
+        let ours = &self.selected.pipeline;
+        let others =
+            self.lookup.catalog.owners.iter().filter(|owner| owner.reads(file) && !ours.starts_with(&owner.pipeline));
+        // The owner that deploys our own Application or Kustomization is part of this environment, if there is only one.
+        let root = ours.root.label();
+        let (upstream, mut others) =
+            others.partition::<Vec<_>, _>(|owner| !ours.hops.is_empty() && owner.deploys(&root));
+        others.extend(upstream.iter().filter(|_| upstream.len() > 1));
+        others
+    }
+
+    fn changes_owner(&self, owner: &DeclaredOwner, after: Snapshot<'_>, edited: &BTreeSet<&str>) -> bool {
+        let resolve =
+            |snapshot| owner.pipeline.resolve(self.lookup.catalog, snapshot).map(|ResolvedPipeline { leaf, .. }| leaf);
+        // A sibling from the same parent build has already been compared.
+        let (ours, theirs) = (&self.selected.pipeline, &owner.pipeline);
+        let is_sibling = ours.root == theirs.root && ours.hops.starts_with(&theirs.hops[..theirs.hops.len() - 1]);
+        if is_sibling && ours.hops.len() >= theirs.hops.len() && !edited.iter().any(|file| owner.deploys(file)) {
+            return false;
+        }
+        match (resolve(self.lookup.snapshot), resolve(after)) {
+            (Some(old), Some(new)) => self.changes(&old, &new, after, edited),
+            (old, new) => old != new,
+        }
+    }
+
+    /// A build that cannot be rendered is assumed to change with its inputs.
+    fn changes(&self, old: &Build, new: &Build, after: Snapshot<'_>, edited: &BTreeSet<&str>) -> bool {
+        let Lookup { catalog, snapshot: before, .. } = self.lookup;
+        if old != new {
+            return true;
+        }
+        let inputs = catalog.inputs(old);
+        if !edited.iter().any(|file| inputs.files.contains(*file)) {
+            return false;
+        }
+        let build = narrow(catalog, old, edited);
+        let [old, new] = [before, after].map(|snapshot| catalog.renderer.render(snapshot, &build, None));
+        let again = || catalog.renderer.render_uncached(before, &build, None).objects;
+        old.gap.is_some()
+            || new.gap.is_some()
+            || first_change(&old.objects, &new.objects, |_, _| false, again).is_some()
+    }
+
+    /// The overlays and values files that read `file` and that no declared owner deploys. Their owners may be elsewhere.
+    fn undeclared_readers(&self, file: &str) -> Vec<Build> {
+        let (catalog, resolved) = (self.lookup.catalog, &self.selected.resolved);
+        let is_declared =
+            |file: &str| resolved.reads(catalog, file) || catalog.owners.iter().any(|owner| owner.reads(file));
+        // Where the environments are known, an undeployed overlay on top of ours is meant to follow it.
+        let trusts_catalog = !self.selected.pipeline.hops.is_empty()
+            || self.lookup.choice.file.is_some() && self.lookup.live.owner().is_some();
+        let is_downstream = |reader: &str| {
+            let mut entries = resolved.builds().map(Build::label).filter(|label| is_kustomization(label));
+            trusts_catalog && entries.any(|entry| catalog.readers(&entry).any(|one| one == reader))
+        };
+        let overlays = catalog.readers(file).filter(|reader| !is_declared(reader) && !is_downstream(reader));
+        let mut builds = overlays.map(Build::of_file).collect::<Vec<_>>();
+        for build in resolved.builds() {
+            if let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), release, namespace, .. }) = build
+                && file == child(chart, "values.yaml")
+            {
+                builds.extend(
+                    catalog
+                        .chart_builds(chart, release, namespace)
+                        .into_iter()
+                        .filter(|one| !is_declared(&one.label())),
+                );
+            }
+        }
+        builds
+    }
+}
+
+/// The first unexpected difference between two renders. Fields that also differ in `again`, a second render of `old`,
+/// are random and ignored.
+fn first_change(
+    old: &[Value],
+    new: &[Value],
+    is_expected: impl Fn(usize, &[Segment]) -> bool,
+    again: impl FnOnce() -> Vec<Value>,
+) -> Option<String> {
+    if old.len() != new.len() {
+        return Some("the number of rendered objects".to_owned());
+    }
+    let changes = |other: &[Value]| {
+        let pairs = old.iter().zip(other).enumerate();
+        pairs
+            .flat_map(|(index, (one, other))| differences(one, other).into_iter().map(move |path| (index, path)))
+            .collect()
+    };
+    let mut unexpected: BTreeSet<_> = changes(new);
+    unexpected.retain(|(index, path)| !is_expected(*index, path));
+    unexpected.first()?;
+    let again = again();
+    let random = if again.len() == old.len() { changes(&again) } else { BTreeSet::new() };
+    let (index, path) = unexpected.difference(&random).next()?;
+    Some(match string(&old[*index]["kind"]) {
+        "" => format!("the value {}", dotted(path)),
+        kind => format!("{} of {kind} {}", dotted(path), json::name(&old[*index])),
+    })
+}

@@ -1,0 +1,59 @@
+//! Reasons to refuse a commit.
+
+use crate::core::workload::WorkloadRef;
+use crate::source::complaint::{Complaint, Fault};
+
+/// The most names that a message lists.
+const MAX_NAMES: usize = 4;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum PlacementError {
+    #[error("no tracked file produces {workload} in namespace {}", workload.namespace)]
+    Absent { workload: WorkloadRef },
+    #[error("cannot render {workload}: {reason}")]
+    Unrenderable { workload: WorkloadRef, reason: String },
+    #[error("{file} is not a source of {workload}, which comes from {origin}")]
+    NotRead { workload: WorkloadRef, file: String, origin: String },
+    #[error("{workload} in namespace {} matches several sources: {}", workload.namespace, list(origins))]
+    Ambiguous { workload: WorkloadRef, origins: Vec<String> },
+    #[error("{workload} has no container {container:?} in {origin}; it has {}", list(present))]
+    NoContainer { workload: String, container: String, origin: String, present: Vec<String> },
+    #[error("{origin}: {reason}")]
+    AboveLimit { origin: String, reason: String },
+    #[error("cannot find the values key for container {container:?}: {reason}")]
+    UnknownKey { container: String, reason: String },
+    #[error("no key in {origin} sets the resources of container {container:?}")]
+    NoEffect { container: String, origin: String },
+    #[error("editing {file} would also change {other}")]
+    Shared { file: String, other: String },
+    #[error("editing {file} would also change {field}")]
+    SideEffect { file: String, field: String },
+    #[error("{file} is generated{}", generator.as_ref().map_or_else(String::new, |by| format!(" by {by}")))]
+    Generated { file: String, generator: Option<String> },
+    #[error("{workload} cannot be verified: {reason}")]
+    Unverified { workload: WorkloadRef, reason: String },
+    #[error(transparent)]
+    Uneditable(Box<Complaint>),
+}
+
+impl PlacementError {
+    pub fn uneditable(fault: Fault, file: &str, text: &str) -> Self {
+        Self::Uneditable(Box::new(fault.in_source(file, text)))
+    }
+
+    /// Of several rejected edits, the one with the highest rank is reported.
+    pub(super) const fn rank(&self) -> u8 {
+        match self {
+            Self::Generated { .. } => 4,
+            Self::Uneditable(_) => 3,
+            Self::Shared { .. } => 2,
+            Self::SideEffect { .. } => 1,
+            _ => 0,
+        }
+    }
+}
+
+fn list(names: &[String]) -> String {
+    let more = names.len().checked_sub(MAX_NAMES).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+    names[..names.len().min(MAX_NAMES)].join(", ") + &more.unwrap_or_default()
+}

@@ -1,0 +1,150 @@
+//! Queries on Kubernetes objects and Helm values as JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use crate::core::quantity::{Bytes, Millicores};
+use crate::core::resources::{Key, Resources};
+use crate::manifest::path::Segment;
+
+pub type JsonPath = Vec<Segment>;
+
+/// A string, or `""` for anything else.
+pub fn string(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub fn items(value: &Value) -> &[Value] {
+    value.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+pub fn name(object: &Value) -> &str {
+    string(&object["metadata"]["name"])
+}
+
+pub fn namespace(object: &Value) -> Option<&str> {
+    object["metadata"]["namespace"].as_str().filter(|namespace| !namespace.is_empty())
+}
+
+pub fn key(name: &str) -> Segment {
+    Segment::Key(name.to_owned())
+}
+
+/// The last segment of a path if it is a key, else `""`.
+pub fn last_key(path: &[Segment]) -> &str {
+    match path.last() {
+        Some(Segment::Key(key)) => key,
+        _ => "",
+    }
+}
+
+/// The node at a path, or `null`.
+pub fn get<'a>(value: &'a Value, path: &[Segment]) -> &'a Value {
+    path.iter().fold(value, |value, segment| match segment {
+        Segment::Key(key) => &value[key],
+        Segment::Index(index) => &value[index],
+        Segment::Document(_) => value,
+    })
+}
+
+/// Sets the node at a path, creating maps and lists as needed.
+pub fn set(value: &mut Value, path: &[Segment], new: Value) {
+    match path.split_first() {
+        None => *value = new,
+        Some((Segment::Document(_), rest)) => set(value, rest, new),
+        Some((Segment::Key(key), rest)) => {
+            if !value.is_object() {
+                *value = json!({});
+            }
+            set(&mut value[key], rest, new);
+        }
+        Some((Segment::Index(index), rest)) => {
+            let mut list = items(value).to_vec();
+            list.resize(list.len().max(index + 1), Value::Null);
+            set(&mut list[*index], rest, new);
+            *value = Value::Array(list);
+        }
+    }
+}
+
+/// Merges like Helm: maps recursively, while anything else replaces.
+pub fn merge(into: &mut Value, from: &Value) {
+    match (into, from) {
+        (Value::Object(into), Value::Object(from)) => {
+            for (key, value) in from {
+                merge(into.entry(key).or_insert(Value::Null), value);
+            }
+        }
+        (into, from) => *into = from.clone(),
+    }
+}
+
+/// Visits every node, parents first.
+pub fn walk<'a>(value: &'a Value, path: &mut JsonPath, visit: &mut impl FnMut(&[Segment], &'a Value)) {
+    visit(path, value);
+    let fields = value.as_object().into_iter().flatten().map(|(name, value)| (key(name), value));
+    let elements = items(value).iter().enumerate().map(|(index, value)| (Segment::Index(index), value));
+    for (segment, value) in fields.chain(elements) {
+        path.push(segment);
+        walk(value, path, visit);
+        path.pop();
+    }
+}
+
+/// The scalars other than `null`, by path.
+pub fn leaves(value: &Value) -> BTreeMap<JsonPath, &Value> {
+    let mut leaves = BTreeMap::new();
+    walk(value, &mut Vec::new(), &mut |path, value| {
+        if !matches!(value, Value::Object(_) | Value::Array(_) | Value::Null) {
+            leaves.insert(path.to_vec(), value);
+        }
+    });
+    leaves
+}
+
+/// The paths of the scalars that differ or exist on one side only.
+pub fn differences(one: &Value, other: &Value) -> BTreeSet<JsonPath> {
+    if one == other {
+        return BTreeSet::new();
+    }
+    let (one, other) = (leaves(one), leaves(other));
+    one.keys().chain(other.keys()).filter(|path| one.get(*path) != other.get(*path)).cloned().collect()
+}
+
+pub fn quantity(key: Key, value: &Value) -> Option<u64> {
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    if key.is_cpu() {
+        Millicores::parse(&text).ok().map(Millicores::get)
+    } else {
+        Bytes::parse(&text).ok().map(Bytes::get)
+    }
+}
+
+/// `requests.cpu` as a path.
+pub fn key_path(key: Key) -> JsonPath {
+    key.path().split('.').map(self::key).collect()
+}
+
+/// Reads a map of `requests` and `limits`.
+pub fn resources(block: &Value) -> Resources {
+    let mut resources = Resources::default();
+    for key in Key::ALL {
+        resources.set(key, quantity(key, get(block, &key_path(key))));
+    }
+    resources
+}
+
+/// The containers and init containers of a workload, with their paths.
+pub fn containers(workload: &Value) -> impl Iterator<Item = (JsonPath, &Value)> {
+    ["containers", "initContainers"].into_iter().flat_map(move |list| {
+        let path = ["spec", "template", "spec", list].map(key);
+        let containers = items(get(workload, &path)).iter().enumerate();
+        containers.map(move |(index, container)| ([&path[..], &[Segment::Index(index)]].concat(), container))
+    })
+}
+
+/// The resources of a container; `None` if the workload has no such container.
+pub fn container_resources(workload: &Value, name: &str) -> Option<Resources> {
+    containers(workload).find(|(_, container)| container["name"] == name).map(|(_, one)| resources(&one["resources"]))
+}

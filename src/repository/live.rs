@@ -1,0 +1,144 @@
+//! What the cluster says about a workload's source: its owner, the owner's object and its Helm release.
+
+use std::fmt;
+
+use serde_json::Value;
+
+use super::json::{self, string};
+use crate::core::persist::Delivery;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OwnerKind {
+    Application,
+    FluxKustomization,
+    HelmRelease,
+}
+
+impl OwnerKind {
+    const ALL: [Self; 3] = [Self::Application, Self::FluxKustomization, Self::HelmRelease];
+
+    pub const fn kind(self) -> &'static str {
+        match self {
+            Self::Application => "Application",
+            Self::FluxKustomization => "Kustomization",
+            Self::HelmRelease => "HelmRelease",
+        }
+    }
+
+    pub const fn group(self) -> &'static str {
+        match self {
+            Self::Application => "argoproj.io",
+            Self::FluxKustomization => "kustomize.toolkit.fluxcd.io",
+            Self::HelmRelease => "helm.toolkit.fluxcd.io",
+        }
+    }
+
+    /// Served API versions, newest first.
+    pub const fn versions(self) -> &'static [&'static str] {
+        match self {
+            Self::Application => &["v1alpha1"],
+            Self::FluxKustomization => &["v1"],
+            Self::HelmRelease => &["v2", "v2beta2"],
+        }
+    }
+
+    pub fn of(object: &Value) -> Option<Self> {
+        let group = string(&object["apiVersion"]).split('/').next();
+        Self::ALL.into_iter().find(|kind| object["kind"] == kind.kind() && group == Some(kind.group()))
+    }
+}
+
+/// The Argo CD or Flux object that deploys another object.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GitOpsOwner {
+    pub kind: OwnerKind,
+    pub namespace: Option<String>,
+    pub name: String,
+}
+
+impl GitOpsOwner {
+    /// The owner that an object's labels and annotations name.
+    pub fn of(object: &Value) -> Option<Self> {
+        let metadata = &object["metadata"];
+        let label = |key: &str| metadata["labels"][key].as_str();
+        let flux = [OwnerKind::HelmRelease, OwnerKind::FluxKustomization].into_iter().find_map(|kind| {
+            let field = |field| label(&format!("{}/{field}", kind.group())).map(str::to_owned);
+            Some(Self { kind, name: field("name")?, namespace: field("namespace") })
+        });
+        flux.or_else(|| {
+            let tracking_id = metadata["annotations"]["argocd.argoproj.io/tracking-id"].as_str();
+            let instance =
+                label("app.kubernetes.io/instance").filter(|_| Delivery::of(metadata) == Some(Delivery::ArgoCd));
+            let id = tracking_id.or_else(|| label("argocd.argoproj.io/instance")).or(instance)?.split(':').next()?;
+            // An Application outside Argo CD's own namespace is tracked as NAMESPACE_NAME.
+            let (namespace, name) = id.split_once('_').map_or((None, id), |(namespace, name)| (Some(namespace), name));
+            Some(Self { kind: OwnerKind::Application, namespace: namespace.map(str::to_owned), name: name.to_owned() })
+        })
+    }
+
+    /// The identity of an object that is itself an owner.
+    pub fn identity(object: &Value) -> Option<Self> {
+        let namespace = json::namespace(object).map(str::to_owned);
+        Some(Self { kind: OwnerKind::of(object)?, namespace, name: json::name(object).to_owned() })
+    }
+
+    /// A missing namespace matches any.
+    pub fn matches(&self, other: &Self) -> bool {
+        let same_namespace =
+            self.namespace.as_ref().zip(other.namespace.as_ref()).is_none_or(|(one, other)| one == other);
+        self.kind == other.kind && self.name == other.name && same_namespace
+    }
+
+    pub fn is(&self, object: &Value) -> bool {
+        json::name(object) == self.name && Self::identity(object).is_some_and(|identity| self.matches(&identity))
+    }
+}
+
+impl fmt::Display for GitOpsOwner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let namespace = self.namespace.as_ref().map_or_else(String::new, |namespace| format!("{namespace}/"));
+        write!(f, "{} {namespace}{}", self.kind.kind(), self.name)
+    }
+}
+
+/// Not `Debug`: a Helm release may contain secrets.
+#[derive(Clone, Default)]
+pub struct LiveSource {
+    /// `null` if the workload no longer exists.
+    pub workload: Value,
+    /// The readable owners: the workload's own, then the Kustomization or Application of a `HelmRelease`.
+    pub owners: Vec<Value>,
+    /// The deployed Helm release, decoded from its Secret.
+    pub release: Option<Value>,
+    /// Identifies the cluster in `.kapr.yaml`.
+    pub cluster: String,
+}
+
+impl LiveSource {
+    pub fn owner(&self) -> Option<GitOpsOwner> {
+        GitOpsOwner::of(&self.workload)
+    }
+
+    pub fn object(&self, owner: &GitOpsOwner) -> Option<&Value> {
+        self.owners.iter().find(|object| owner.is(object))
+    }
+
+    /// The name of the Helm release that installed the workload. `helm template` output has none.
+    pub fn release_name(&self) -> Option<&str> {
+        self.workload["metadata"]["annotations"]["meta.helm.sh/release-name"].as_str()
+    }
+
+    /// The branch that Argo CD or Flux syncs from.
+    pub fn synced_branch(&self) -> Option<&str> {
+        self.owners.iter().find_map(|owner| {
+            let argo = owner["spec"]["source"]["targetRevision"].as_str().filter(|revision| *revision != "HEAD");
+            let revision =
+                argo.or_else(|| Some(owner["status"]["lastAppliedRevision"].as_str()?.split_once('@')?.0))?;
+            Some(revision.trim_start_matches("refs/heads/"))
+        })
+    }
+
+    pub fn label(&self, key: &str) -> Option<&str> {
+        self.workload["metadata"]["labels"][key].as_str()
+    }
+}

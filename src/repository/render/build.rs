@@ -1,0 +1,214 @@
+//! The description of one render, and the files that it reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+
+use crate::manifest::kustomization;
+use crate::manifest::path::json_documents;
+use crate::repository::files::{Files, base_name, child, folder, is_kustomization, is_yaml, join};
+use crate::repository::json::{items, string};
+
+#[derive(Clone, PartialEq, Debug)]
+pub enum Build {
+    Manifests(Manifests),
+    Helm(HelmBuild),
+    /// A source that kapr does not render, with the reason.
+    Unsupported(String),
+}
+
+/// Plain manifests and kustomizations.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Manifests {
+    /// The file or directory that is deployed.
+    pub path: String,
+    /// The manifest files and kustomization files that `path` stands for.
+    pub entries: Vec<String>,
+    /// Kustomization fields that the owner adds, such as `patches`.
+    pub overlay: Map<String, Value>,
+    /// Components that the owner adds, as kustomization files.
+    pub components: Vec<String>,
+    /// Overrides the namespace of every object.
+    pub namespace: Option<String>,
+    /// Flux's post-build substitutions.
+    pub variables: BTreeMap<String, String>,
+}
+
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct HelmBuild {
+    pub chart: ChartSource,
+    pub release: String,
+    pub namespace: String,
+    /// Some values come from outside the repository. The values of the installed release stand in for them.
+    pub inherits: bool,
+    /// Values files, lowest precedence first. They need not exist.
+    pub files: Vec<String>,
+    /// Inline values, which override the files.
+    pub values: Value,
+    /// `--set` values, which override everything.
+    pub parameters: BTreeMap<String, Value>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum ChartSource {
+    /// A directory in the work tree.
+    Local(String),
+    Remote {
+        repository: String,
+        name: String,
+        version: String,
+    },
+    #[default]
+    Unknown,
+}
+
+impl Build {
+    /// A single manifest file or kustomization file.
+    pub fn of_file(file: &str) -> Self {
+        let path = if is_kustomization(file) { folder(file) } else { file }.to_owned();
+        Self::Manifests(Manifests { path, entries: vec![file.to_owned()], ..Manifests::default() })
+    }
+
+    /// A short name for messages.
+    pub fn label(&self) -> String {
+        match self {
+            Self::Manifests(Manifests { entries, .. }) if entries.len() == 1 => entries[0].clone(),
+            Self::Manifests(Manifests { path, .. }) => format!("{}/", if path.is_empty() { "." } else { path }),
+            Self::Helm(helm) => match (helm.files.last(), &helm.chart) {
+                (Some(file), _) => file.clone(),
+                (None, ChartSource::Local(directory)) => child(directory, "Chart.yaml"),
+                (None, _) => format!("Helm release {}", helm.release),
+            },
+            Self::Unsupported(reason) => reason.clone(),
+        }
+    }
+}
+
+/// The files that a build reads.
+#[derive(Clone, Debug, Default)]
+pub struct Inputs {
+    /// Bases come before the kustomizations that include them.
+    pub ordered: Vec<String>,
+    pub files: BTreeSet<String>,
+    /// A kustomization has a remote base.
+    pub has_remote: bool,
+    /// A kustomization does more than list resources and set a namespace.
+    pub has_transformers: bool,
+}
+
+impl Inputs {
+    pub fn of(files: &Files, build: &Build) -> Self {
+        let mut inputs = Self::default();
+        match build {
+            Build::Manifests(manifests) => {
+                inputs.has_transformers = !manifests.overlay.is_empty();
+                manifests.entries.iter().chain(&manifests.components).for_each(|file| inputs.add_entry(files, file));
+            }
+            Build::Helm(helm) => {
+                if let ChartSource::Local(directory) = &helm.chart {
+                    inputs.add_chart(files, directory);
+                }
+                helm.files.iter().for_each(|file| inputs.add(files, file));
+            }
+            Build::Unsupported(_) => {}
+        }
+        inputs
+    }
+
+    /// Adds a file and, for a symbolic link, its target.
+    fn add(&mut self, files: &Files, file: &str) {
+        if files.has(file) && self.files.insert(file.to_owned()) {
+            self.ordered.push(file.to_owned());
+            if let Some(target) = files.link(file) {
+                self.add(files, target);
+                files.under(target).for_each(|file| self.add(files, file));
+            }
+        }
+    }
+
+    fn add_entry(&mut self, files: &Files, file: &str) {
+        if !is_kustomization(file) || files.link(file).is_some() {
+            return self.add(files, file);
+        }
+        if !self.files.insert(file.to_owned()) {
+            return;
+        }
+        let text = files.text(file).unwrap_or_default();
+        let read = kustomization::read(text).unwrap_or_default();
+        self.has_transformers |= ["patches", "replacements", "transformers", "namePrefix", "nameSuffix"]
+            .iter()
+            .any(|field| text.contains(field));
+        let included = read.resources.iter().chain(&read.components);
+        for (word, is_included) in included.map(|word| (word, true)).chain(read.words.iter().map(|word| (word, false)))
+        {
+            // A generator names its files as KEY=PATH.
+            let path = join(folder(file), word.split_once('=').map_or(word.as_str(), |(_, path)| path));
+            match path.as_deref().map(|path| (path, files.kustomization(files.resolve(path)))) {
+                Some((path, Some(base))) if is_included => {
+                    self.add_entry(files, &base);
+                    self.add(files, path);
+                }
+                Some((path, None)) if files.has(path) => self.add(files, path),
+                _ => self.has_remote |= is_included && is_remote(word),
+            }
+        }
+        self.ordered.push(file.to_owned());
+    }
+
+    fn add_chart(&mut self, files: &Files, directory: &str) {
+        if self.files.contains(&child(directory, "Chart.yaml")) {
+            return;
+        }
+        // Values files for environments are read only if a build names them.
+        let variants = values_variants(files, directory);
+        for file in files.under(directory).filter(|file| !variants.contains(file)) {
+            self.add(files, file);
+        }
+        for dependency in dependencies(files, directory) {
+            if let ChartSource::Local(path) = dependency.source {
+                self.add_chart(files, &path);
+            }
+        }
+    }
+}
+
+fn is_remote(resource: &str) -> bool {
+    resource.contains("://")
+        || resource.contains("?ref=")
+        || resource.starts_with("git@")
+        || resource.starts_with("github.com")
+}
+
+/// The values files beside a chart's `values.yaml`, such as `values-prod.yaml`.
+pub fn values_variants<'a>(files: &'a Files, chart: &str) -> Vec<&'a str> {
+    let is_variant = |file: &&str| {
+        let name = base_name(file);
+        let is_default = ["values.yaml", "values.schema.json"].contains(&name);
+        folder(file) == chart && name.contains("values") && is_yaml(name) && !is_default
+    };
+    files.under(chart).filter(is_variant).collect()
+}
+
+pub struct Dependency {
+    pub name: String,
+    /// The key of its values in the parent chart.
+    pub alias: String,
+    pub source: ChartSource,
+}
+
+pub fn dependencies(files: &Files, chart: &str) -> Vec<Dependency> {
+    let lists = ["Chart.yaml", "requirements.yaml"].into_iter().filter_map(|name| files.text(&child(chart, name)));
+    let lists = lists.flat_map(json_documents).collect::<Vec<_>>();
+    let dependency = |entry: &Value| {
+        let (name, repository) = (string(&entry["name"]).to_owned(), string(&entry["repository"]));
+        let local = match repository.strip_prefix("file://") {
+            Some(path) => join(chart, path),
+            None => Some(child(chart, &format!("charts/{name}"))),
+        };
+        let version = string(&entry["version"]).to_owned();
+        let remote = || ChartSource::Remote { repository: repository.to_owned(), name: name.clone(), version };
+        let source = local.filter(|path| files.is_chart(files.resolve(path))).map_or_else(remote, ChartSource::Local);
+        Dependency { alias: entry["alias"].as_str().unwrap_or(&name).to_owned(), name, source }
+    };
+    lists.iter().flat_map(|list| items(&list["dependencies"])).map(dependency).collect()
+}

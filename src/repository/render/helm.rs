@@ -1,0 +1,213 @@
+//! `helm template` for a chart from the work tree, a release Secret or a chart repository.
+
+use std::io;
+use std::path::{Component, Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::build::{Build, ChartSource, HelmBuild, dependencies};
+use super::tool::ToolError;
+use super::{Output, Renderer, copy, objects, write};
+use crate::manifest::path::{json_documents, segments};
+use crate::repository::files::{Snapshot, child, is_template};
+use crate::repository::json::{self, items, merge, string};
+
+const SCHEMA: &str = "values.schema.json";
+
+/// Charts nested deeper than this are assumed to be a cycle.
+const MAX_DEPTH: usize = 8;
+
+/// The values files and inline values of a build, merged.
+pub fn user_values(snapshot: Snapshot<'_>, helm: &HelmBuild) -> Value {
+    let mut values = json!({});
+    let documents = helm.files.iter().flat_map(|file| snapshot.documents(file)).chain([helm.values.clone()]);
+    documents.filter(Value::is_object).for_each(|document| merge(&mut values, &document));
+    for (path, value) in &helm.parameters {
+        json::set(&mut values, &segments(path), value.clone());
+    }
+    values
+}
+
+/// The defaults of the chart, as far as they are known, with the user's values merged over them.
+pub fn effective_values(snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Value {
+    let mut values = json!({});
+    match (&helm.chart, release.map(|release| &release["chart"]["values"])) {
+        (ChartSource::Local(directory), _) => values = defaults(snapshot, directory, 0),
+        (_, Some(stored)) if stored.is_object() => values = stored.clone(),
+        _ => {}
+    }
+    if let Some(config) = inherited(helm, release) {
+        merge(&mut values, config);
+    }
+    merge(&mut values, &user_values(snapshot, helm));
+    values
+}
+
+fn inherited<'a>(helm: &HelmBuild, release: Option<&'a Value>) -> Option<&'a Value> {
+    release.map(|release| &release["config"]).filter(|config| helm.inherits && config.is_object())
+}
+
+fn defaults(snapshot: Snapshot<'_>, chart: &str, depth: usize) -> Value {
+    let (mut values, chart) = (json!({}), snapshot.files.resolve(chart));
+    for dependency in dependencies(snapshot.files, chart) {
+        if let (ChartSource::Local(directory), true) = (&dependency.source, depth < MAX_DEPTH) {
+            values[&dependency.alias] = defaults(snapshot, directory, depth + 1);
+        }
+    }
+    let own = snapshot.documents(&child(chart, "values.yaml"));
+    own.iter().filter(|own| own.is_object()).for_each(|own| merge(&mut values, own));
+    values
+}
+
+impl Renderer {
+    pub(super) fn helm(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Output {
+        self.template(snapshot, helm, release).unwrap_or_else(|error| {
+            let gap = match error {
+                // Helm's errors quote templates and values, which may come from a Secret.
+                ToolError::Failed(what, _) if release.is_some() => format!("{what} failed"),
+                error => error.to_string(),
+            };
+            Output { objects: Vec::new(), gap: Some(gap) }
+        })
+    }
+
+    fn template(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Result<Output, ToolError> {
+        let directory = self.copy(snapshot, &[])?;
+        let (mut chart, mut gaps) = (directory.path().join("chart"), Vec::new());
+        // A release does not store subcharts.
+        let stored = release.map(|release| &release["chart"]).filter(|chart| chart["templates"].is_array());
+        match (&helm.chart, stored.filter(|chart| items(&chart["metadata"]["dependencies"]).is_empty())) {
+            (ChartSource::Local(source), _) => self.copy_chart(snapshot, source, &chart, 0, &mut gaps)?,
+            (_, Some(stored)) => unpack(stored, &chart, !self.tools.is_offline)?,
+            (source, None) => match self.download(source) {
+                Ok(archive) => chart = archive,
+                Err(gap) => return Ok(Output { objects: Vec::new(), gap: Some(gap) }),
+            },
+        }
+        let mut args =
+            vec!["template".to_owned(), "--skip-tests".to_owned(), format!("--namespace={}", helm.namespace)];
+        let files = helm.files.iter().filter(|file| snapshot.has(file));
+        let templates = files.clone().filter(|file| is_template(file));
+        gaps.extend(templates.map(|file| format!("the template actions in {file} were not evaluated")));
+        let mut inline = if helm.values.is_object() { helm.values.clone() } else { json!({}) };
+        for (path, value) in &helm.parameters {
+            json::set(&mut inline, &segments(path), value.clone());
+        }
+        let texts = files.map(|file| snapshot.yaml(file).into_owned()).chain([inline.to_string()]);
+        for (index, text) in inherited(helm, release).map(Value::to_string).into_iter().chain(texts).enumerate() {
+            write(&directory.path().join(format!("values-{index}.yaml")), text.as_bytes())?;
+            args.push(format!("--values=values-{index}.yaml"));
+        }
+        args.extend(["--".to_owned(), helm.release.clone(), chart.to_string_lossy().into_owned()]);
+        let text = self.tools.helm(directory.path(), &args.iter().map(String::as_str).collect::<Vec<_>>());
+        // A missing dependency explains a failure better than Helm's error does.
+        let text = if gaps.is_empty() { text? } else { text.unwrap_or_default() };
+        // Templates that range over `keys` emit their objects in random order.
+        let mut objects = objects(json_documents(&text));
+        objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));
+        Ok(Output { objects, gap: gaps.into_iter().next() })
+    }
+
+    /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart and added to `gaps`.
+    fn copy_chart(
+        &self,
+        snapshot: Snapshot<'_>,
+        source: &str,
+        to: &Path,
+        depth: usize,
+        gaps: &mut Vec<String>,
+    ) -> io::Result<()> {
+        let (files, source) = (snapshot.files, snapshot.files.resolve(source));
+        let prefix = child(source, "");
+        let build = Build::Helm(HelmBuild { chart: ChartSource::Local(source.to_owned()), ..HelmBuild::default() });
+        for file in &self.inputs(files, &build).files {
+            // Helm downloads the remote references in a schema.
+            let is_skipped = |file: &&str| self.tools.is_offline && file.ends_with(SCHEMA);
+            if let Some(relative) = file.strip_prefix(&prefix).filter(|file| !is_skipped(file)) {
+                copy(snapshot, file, &to.join(relative))?;
+            }
+        }
+        for dependency in dependencies(files, source) {
+            let name = &dependency.name;
+            let target = to.join("charts").join(name);
+            let archive = format!("{prefix}charts/{name}-");
+            let is_version =
+                |rest: &str| rest.trim_start_matches('v').starts_with(|first: char| first.is_ascii_digit());
+            let is_vendored = |file: &str| file.strip_prefix(&archive).is_some_and(is_version);
+            if depth >= MAX_DEPTH || !is_relative(name) || files.under(source).any(is_vendored) {
+                continue;
+            }
+            if let ChartSource::Local(directory) = &dependency.source {
+                self.copy_chart(snapshot, directory, &target, depth + 1, gaps)?;
+                continue;
+            }
+            match self.download(&dependency.source) {
+                Ok(archive) => write(&to.join(format!("charts/{name}.tgz")), &std::fs::read(archive)?)?,
+                Err(gap) => {
+                    let stub = json!({"apiVersion": "v2", "name": name, "version": lowest_version(&dependency.source)});
+                    write(&target.join("Chart.yaml"), stub.to_string().as_bytes())?;
+                    gaps.push(gap);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn download(&self, source: &ChartSource) -> Result<PathBuf, String> {
+        let ChartSource::Remote { repository, name, version } = source else {
+            return Err("the chart is not in this repository or in a readable release Secret".to_owned());
+        };
+        if self.tools.is_offline {
+            return Err(format!("chart {name} is remote, and --offline is set"));
+        }
+        let pull = || {
+            let directory = tempfile::tempdir_in(self.scratch.path()).ok()?.keep();
+            let (version, from) = (format!("--version={version}"), format!("--repo={repository}"));
+            let reference = format!("{}/{name}", repository.trim_end_matches('/'));
+            let args: &[&str] = match repository.split_once("://") {
+                Some(("oci", _)) => &["pull", &version, "--", &reference],
+                Some(("http" | "https", _)) => &["pull", &version, &from, "--", name],
+                _ => return None,
+            };
+            self.tools.helm(&directory, args).ok()?;
+            directory.read_dir().ok()?.flatten().map(|entry| entry.path()).find(|path| path.is_file())
+        };
+        // Helm's error is dropped: it quotes the URL, which may contain credentials.
+        let pull = || pull().ok_or_else(|| format!("helm could not download chart {name}"));
+        self.downloads.borrow_mut().entry(source.clone()).or_insert_with(pull).clone()
+    }
+}
+
+/// The lowest version that a dependency allows. Helm drops an aliased dependency whose version does not match.
+fn lowest_version(source: &ChartSource) -> String {
+    let ChartSource::Remote { version, .. } = source else { return "0.0.0".to_owned() };
+    let first = version.trim_start_matches(['^', '~', '>', '=', ' ']).split([' ', ',']).next().unwrap_or_default();
+    if first.is_empty() { "0.0.0".to_owned() } else { first.replace(".x", ".0").replace('*', "0") }
+}
+
+fn is_relative(path: &str) -> bool {
+    Path::new(path).components().all(|component| matches!(component, Component::Normal(_)))
+}
+
+/// Writes the chart of a stored release as a directory.
+fn unpack(chart: &Value, to: &Path, with_schema: bool) -> io::Result<()> {
+    write(&to.join("Chart.yaml"), chart["metadata"].to_string().as_bytes())?;
+    write(&to.join("values.yaml"), chart["values"].to_string().as_bytes())?;
+    let decode = |data: &Value| STANDARD.decode(string(data)).unwrap_or_default();
+    if with_schema && chart["schema"].is_string() {
+        write(&to.join(SCHEMA), &decode(&chart["schema"]))?;
+    }
+    let files = items(&chart["templates"]).iter().chain(items(&chart["files"]));
+    let mut files = files.filter(|file| is_relative(string(&file["name"])));
+    files.try_for_each(|file| write(&to.join(string(&file["name"])), &decode(&file["data"])))
+}
+
+/// The text of a chart's templates, as far as it is available without a download.
+pub fn template_texts(snapshot: Snapshot<'_>, inputs: &[String], release: Option<&Value>) -> Vec<String> {
+    let stored = release.map(|release| items(&release["chart"]["templates"])).unwrap_or_default().iter();
+    let stored = stored.filter_map(|file| String::from_utf8(STANDARD.decode(string(&file["data"])).ok()?).ok());
+    let local = inputs.iter().filter(|file| file.contains("templates/")).filter_map(|file| snapshot.text(file));
+    stored.chain(local.map(std::borrow::Cow::into_owned)).collect()
+}

@@ -1,0 +1,210 @@
+//! Rendering with `kubectl kustomize` and `helm template` in a scratch directory, cached by the contents of the inputs.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+pub mod build;
+pub mod helm;
+mod model;
+pub mod tool;
+
+use self::build::{Build, ChartSource, Inputs, Manifests};
+use self::tool::{ToolError, Tools};
+use super::files::{Files, Snapshot, folder, is_kustomization};
+use super::json::{items, string};
+use crate::manifest::path::json_documents;
+
+/// The result of a build.
+#[derive(Clone, Debug, Default)]
+pub struct Output {
+    pub objects: Vec<Value>,
+    /// Why `objects` is incomplete or only an approximation.
+    pub gap: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct Renderer {
+    tools: Tools,
+    scratch: TempDir,
+    inputs: RefCell<BTreeMap<String, Arc<Inputs>>>,
+    outputs: RefCell<BTreeMap<u64, Arc<Output>>>,
+    /// Downloaded chart archives, or why the download failed.
+    downloads: RefCell<BTreeMap<ChartSource, Result<PathBuf, String>>>,
+    runs: Cell<usize>,
+}
+
+impl Renderer {
+    pub fn new(tools: Tools) -> io::Result<Self> {
+        let mut builder = tempfile::Builder::new();
+        // It may hold the values of a Helm release.
+        #[cfg(unix)]
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        let scratch = builder.prefix("kapr-render-").tempdir()?;
+        let (inputs, outputs, downloads, runs) = Default::default();
+        Ok(Self { tools, scratch, inputs, outputs, downloads, runs })
+    }
+
+    /// The number of renders that were not answered from the cache.
+    pub fn runs(&self) -> usize {
+        self.runs.get()
+    }
+
+    pub fn inputs(&self, files: &Files, build: &Build) -> Arc<Inputs> {
+        let key = match build {
+            Build::Helm(helm) => format!("{:?}{:?}", helm.chart, helm.files),
+            other => format!("{other:?}"),
+        };
+        self.inputs.borrow_mut().entry(key).or_insert_with(|| Arc::new(Inputs::of(files, build))).clone()
+    }
+
+    /// The inputs in order, followed by new patch files beside them.
+    pub fn input_files(&self, snapshot: Snapshot<'_>, build: &Build) -> Vec<String> {
+        let inputs = self.inputs(snapshot.files, build);
+        let is_new_patch = |file: &&String| {
+            let kustomization = snapshot.files.kustomization(folder(file));
+            !snapshot.files.has(file) && kustomization.is_some_and(|file| inputs.files.contains(&file))
+        };
+        inputs.ordered.iter().chain(snapshot.edits.keys().filter(is_new_patch)).cloned().collect()
+    }
+
+    /// Renders a build. `release`: the installed Helm release, if it is readable.
+    pub fn render(&self, snapshot: Snapshot<'_>, build: &Build, release: Option<&Value>) -> Arc<Output> {
+        let mut hasher = DefaultHasher::new();
+        (format!("{build:?}"), release.is_some()).hash(&mut hasher);
+        for file in self.input_files(snapshot, build) {
+            snapshot.edits.get_key_value(&file).hash(&mut hasher);
+        }
+        let key = hasher.finish();
+        if let Some(output) = self.outputs.borrow().get(&key) {
+            return output.clone();
+        }
+        let output = Arc::new(self.render_uncached(snapshot, build, release));
+        self.outputs.borrow_mut().insert(key, output.clone());
+        output
+    }
+
+    /// Drops the cached outputs of trial edits, which would otherwise accumulate over many workloads.
+    pub fn trim(&self) {
+        const MAX_CACHED: usize = 128;
+        let mut outputs = self.outputs.borrow_mut();
+        if outputs.len() > MAX_CACHED {
+            outputs.clear();
+        }
+    }
+
+    pub fn render_uncached(&self, snapshot: Snapshot<'_>, build: &Build, release: Option<&Value>) -> Output {
+        self.runs.set(self.runs.get() + 1);
+        match build {
+            Build::Manifests(manifests) => {
+                let mut output = self.manifests(snapshot, build, manifests);
+                output.objects.iter_mut().for_each(|object| post_build(object, manifests));
+                output
+            }
+            Build::Helm(helm) => self.helm(snapshot, helm, release),
+            Build::Unsupported(reason) => Output { objects: Vec::new(), gap: Some(reason.clone()) },
+        }
+    }
+
+    fn manifests(&self, snapshot: Snapshot<'_>, build: &Build, manifests: &Manifests) -> Output {
+        let mut files = manifests.entries.iter().chain(&manifests.components);
+        if manifests.overlay.is_empty() && !files.any(|file| is_kustomization(file)) {
+            let documents = manifests.entries.iter().flat_map(|file| snapshot.documents(file));
+            return Output { objects: objects(documents), gap: None };
+        }
+        let files = self.input_files(snapshot, build);
+        let rendered = if self.tools.is_offline && self.inputs(snapshot.files, build).has_remote {
+            Err(format!("{} has a remote base, and --offline is set", build.label()))
+        } else {
+            self.kustomize(snapshot, manifests, &files).map_err(|error| error.to_string())
+        };
+        match rendered {
+            Ok(text) => Output { objects: objects(json_documents(&text)), gap: None },
+            Err(gap) => Output { objects: model::approximate(snapshot, manifests), gap: Some(gap) },
+        }
+    }
+
+    fn kustomize(&self, snapshot: Snapshot<'_>, manifests: &Manifests, files: &[String]) -> Result<String, ToolError> {
+        let directory = self.copy(snapshot, files)?;
+        let path = |file: &String| format!("../repo/{}", if is_kustomization(file) { folder(file) } else { file });
+        let mut wrapper = Value::Object(manifests.overlay.clone());
+        wrapper["resources"] = manifests.entries.iter().map(path).collect();
+        wrapper["components"] = manifests.components.iter().map(path).collect();
+        write(&directory.path().join("owner/kustomization.yaml"), wrapper.to_string().as_bytes())?;
+        // Flux lifts the load restrictions too. Plugins, exec functions and --enable-helm stay off.
+        self.tools.kubectl(directory.path(), &["kustomize", "owner", "--load-restrictor=LoadRestrictionsNone"])
+    }
+
+    /// A new scratch directory with a copy of `files` in `repo/`.
+    fn copy(&self, snapshot: Snapshot<'_>, files: &[String]) -> io::Result<TempDir> {
+        let directory = tempfile::tempdir_in(self.scratch.path())?;
+        for file in files {
+            copy(snapshot, file, &directory.path().join("repo").join(file))?;
+        }
+        Ok(directory)
+    }
+}
+
+/// Copies a file, replacing a symbolic link with the contents of its target.
+fn copy(snapshot: Snapshot<'_>, file: &str, to: &Path) -> io::Result<()> {
+    let files = snapshot.files;
+    let file = files.resolve(file);
+    if let Some(text) = snapshot.edits.get(file) {
+        return write(to, text.as_bytes());
+    }
+    if files.has(file) {
+        return files.link(file).map_or_else(|| write(to, &std::fs::read(files.root.join(file))?), |_| Ok(()));
+    }
+    // Links in a linked directory are skipped: they could form a cycle.
+    let mut below = files.under(file).filter(|inner| files.link(inner).is_none());
+    below.try_for_each(|inner| copy(snapshot, inner, &to.join(inner[file.len()..].trim_start_matches('/'))))
+}
+
+fn write(path: &Path, contents: &[u8]) -> io::Result<()> {
+    path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    std::fs::write(path, contents)
+}
+
+/// The Kubernetes objects among some documents, with lists flattened.
+pub fn objects(documents: impl IntoIterator<Item = Value>) -> Vec<Value> {
+    let flatten = |document: Value| match string(&document["kind"]) {
+        "" => Vec::new(),
+        kind if kind.ends_with("List") && document["items"].is_array() => items(&document["items"]).to_vec(),
+        _ => vec![document],
+    };
+    documents.into_iter().flat_map(flatten).filter(|object| object["metadata"].is_object()).collect()
+}
+
+/// Applies the owner's target namespace and variables.
+fn post_build(object: &mut Value, manifests: &Manifests) {
+    if let Some(namespace) = &manifests.namespace {
+        object["metadata"]["namespace"] = json!(namespace);
+    }
+    if !manifests.variables.is_empty() {
+        substitute(object, &manifests.variables);
+    }
+}
+
+/// Replaces `${NAME}` and `${NAME:=default}`. Unknown variables stay, because they may come from the cluster.
+fn substitute(value: &mut Value, variables: &BTreeMap<String, String>) {
+    match value {
+        Value::String(text) if text.contains("${") => {
+            let expand = |part: &str| {
+                let (expression, rest) = part.split_once('}')?;
+                Some(format!("{}{rest}", variables.get(expression.split([':', '=']).next()?)?))
+            };
+            let mut parts = text.split("${");
+            let start = parts.next().unwrap_or_default().to_owned();
+            *text = parts.fold(start, |text, part| text + &expand(part).unwrap_or_else(|| ["${", part].concat()));
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| substitute(item, variables)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| substitute(field, variables)),
+        _ => {}
+    }
+}

@@ -1,0 +1,134 @@
+//! An approximation of kustomize for when it cannot run: names, namespaces, bases, components and strategic merge patches.
+//! An object that any other kind of patch may affect is omitted, so that nothing is committed on a guess.
+
+use regex::Regex;
+use serde_json::{Value, json};
+
+use super::build::Manifests;
+use super::objects;
+use crate::manifest::kustomization::{self, PatchEntry, PatchSource, PatchTarget};
+use crate::manifest::path::json_documents;
+use crate::repository::files::{Snapshot, folder, is_kustomization, join};
+use crate::repository::json::{self, items, string};
+
+struct Resource {
+    object: Value,
+    /// Every name that the object has had. A patch may use any of them.
+    names: Vec<String>,
+}
+
+pub(super) fn approximate(snapshot: Snapshot<'_>, manifests: &Manifests) -> Vec<Value> {
+    let mut resources = manifests.entries.iter().flat_map(|file| load(snapshot, file, &mut Vec::new())).collect();
+    for component in &manifests.components {
+        transform(snapshot, component, &mut resources, &mut Vec::new());
+    }
+    let overlay = kustomization::read(&Value::Object(manifests.overlay.clone()).to_string()).unwrap_or_default();
+    overlay.patches.iter().for_each(|patch| apply(snapshot, "", patch, &mut resources));
+    resources.into_iter().map(|resource| resource.object).collect()
+}
+
+/// `stack`: the kustomizations being loaded, to stop at a cycle.
+fn load(snapshot: Snapshot<'_>, file: &str, stack: &mut Vec<String>) -> Vec<Resource> {
+    let mut resources = Vec::new();
+    if is_kustomization(file) {
+        transform(snapshot, file, &mut resources, stack);
+        return resources;
+    }
+    let resource = |object: Value| Resource { names: vec![json::name(&object).to_owned()], object };
+    objects(snapshot.documents(file)).into_iter().map(resource).collect()
+}
+
+fn transform(snapshot: Snapshot<'_>, file: &str, resources: &mut Vec<Resource>, stack: &mut Vec<String>) {
+    let read = kustomization::read(&snapshot.yaml(file));
+    let Some(read) = read.ok().filter(|_| !stack.iter().any(|open| open == file)) else { return };
+    stack.push(file.to_owned());
+    let entry =
+        |path: &String| join(folder(file), path).map(|path| snapshot.files.kustomization(&path).unwrap_or(path));
+    for entry in read.resources.iter().filter_map(entry) {
+        resources.extend(load(snapshot, &entry, stack));
+    }
+    for component in read.components.iter().filter_map(entry) {
+        transform(snapshot, &component, resources, stack);
+    }
+    read.patches.iter().for_each(|patch| apply(snapshot, folder(file), patch, resources));
+    for Resource { object, names } in resources {
+        names.push(format!("{}{}{}", read.prefix, json::name(object), read.suffix));
+        object["metadata"]["name"] = json!(names.last());
+        if let Some(namespace) = &read.namespace {
+            object["metadata"]["namespace"] = json!(namespace);
+        }
+    }
+    stack.pop();
+}
+
+fn apply(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, resources: &mut Vec<Resource>) {
+    let documents = match &patch.source {
+        PatchSource::Inline(text) => json_documents(text),
+        PatchSource::File(path) => join(directory, path).map(|file| snapshot.documents(&file)).unwrap_or_default(),
+    };
+    let has_selector = patch.target.as_ref().is_some_and(|target| target.has_selector);
+    for mut document in documents.into_iter().filter(|document| !document.is_null()) {
+        let metadata = document.as_object_mut().and_then(|fields| fields.remove("metadata")).unwrap_or_default();
+        let is_deletion = document["$patch"] == "delete";
+        let is_unpredictable = match &document {
+            Value::Array(operations) => operations.iter().any(|one| can_change_resources(string(&one["path"]))),
+            _ => has_selector && document.to_string().contains("\"resources\""),
+        };
+        resources.retain_mut(|resource| {
+            let is_target = match &patch.target {
+                Some(target) => matches(target, resource),
+                None => {
+                    document["kind"] == resource.object["kind"]
+                        && resource.names.iter().any(|name| metadata["name"] == *name)
+                }
+            };
+            if is_target && document.is_object() && !has_selector {
+                merge(&mut resource.object["spec"], &document["spec"]);
+            }
+            !(is_target && (is_deletion || is_unpredictable))
+        });
+    }
+}
+
+fn matches(target: &PatchTarget, resource: &Resource) -> bool {
+    let fits = |pattern: &Option<String>, text: &str| {
+        pattern
+            .as_ref()
+            .is_none_or(|pattern| Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|one| one.is_match(text)))
+    };
+    fits(&target.kind, string(&resource.object["kind"]))
+        && resource.names.iter().any(|name| fits(&target.name, name))
+        && fits(&target.namespace, json::namespace(&resource.object).unwrap_or("default"))
+}
+
+/// Whether a JSON patch operation at this pointer can change requests, limits or Helm values.
+fn can_change_resources(pointer: &str) -> bool {
+    let keys = pointer.split('/').skip(1).collect::<Vec<_>>();
+    match keys[..] {
+        ["spec", "template", "spec", "containers" | "initContainers", _, field, ..] => field == "resources",
+        ["spec", "template", "spec", list, ..] => ["containers", "initContainers"].contains(&list),
+        _ => ["spec", "template", "spec"].starts_with(&keys) || keys.iter().any(|key| key.starts_with("values")),
+    }
+}
+
+/// A strategic merge, limited to merging containers by name.
+fn merge(into: &mut Value, patch: &Value) {
+    let Some(fields) = patch.as_object() else { return };
+    if !into.is_object() {
+        *into = json!({});
+    }
+    for (key, value) in fields {
+        match (&mut into[key], value) {
+            (Value::Array(containers), _) if ["containers", "initContainers"].contains(&key.as_str()) => {
+                for patch in items(value) {
+                    match containers.iter_mut().find(|container| container["name"] == patch["name"]) {
+                        Some(container) => merge(container, patch),
+                        None => containers.push(patch.clone()),
+                    }
+                }
+            }
+            (field, Value::Object(_)) => merge(field, value),
+            (field, _) => *field = value.clone(),
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Charts, judged by the real `helm template`.
+
+use base64::Engine as _;
+use rstest::rstest;
+
+use super::*;
+
+const BLOCK: &str = "{{ toJson .Values.resources }}";
+const PROD: &str = "helm template web chart -f chart/values-prod.yaml";
+const TEST: &str = "helm template web chart -f chart/values-test.yaml";
+
+fn template(resources: &str) -> String {
+    format!(
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata:\n  name: {{{{ .Release.Name }}}}\nspec:\n  template:\n    spec:\n      \
+         containers:\n      - name: app\n        resources: {resources}\n"
+    )
+}
+
+fn chart(resources: &str, defaults: &str) -> WorkTree {
+    WorkTree::new(&[
+        ("chart/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n"),
+        ("chart/values.yaml", defaults),
+        ("chart/templates/web.yaml", &template(resources)),
+    ])
+}
+
+/// A chart with two Applications, of which `web-prod` owns the workload.
+fn environments(resources: &str, defaults: &str, values: &str) -> WorkTree {
+    let mut tree = chart(resources, defaults).argo("web-prod");
+    for name in ["test", "prod"] {
+        let source = format!("{{path: chart, helm: {{releaseName: web, valueFiles: [values-{name}.yaml]}}}}");
+        tree.put(&format!("argo/{name}.yaml"), &application(&format!("web-{name}"), &source));
+        tree.put(&format!("chart/values-{name}.yaml"), values);
+    }
+    tree
+}
+
+#[rstest]
+#[case::own_block(BLOCK, "", RESOURCES)]
+#[case::shared_default(BLOCK, RESOURCES, "zone: a\n")]
+#[case::no_default("{{ toJson .Values.api.podResources }}", "api: {}\n", RESOURCES)]
+#[case::flat_key("{requests: {cpu: {{ .Values.cpuRequests }} } }", "cpuRequests: 50m\n", "")]
+#[case::list_item("{{ toJson (index .Values.pods 1).size }}", "", "pods:\n- size: {}\n- size: {requests: {cpu: 1m}}\n")]
+#[case::replaced_default(
+    "{{ .Values.resources | default .Values.fallback | toJson }}",
+    "fallback: {requests: {cpu: 1m, memory: 1Gi}}\n",
+    ""
+)]
+#[ignore = "needs helm"]
+fn probing_finds_the_key(#[case] resources: &str, #[case] defaults: &str, #[case] values: &str) {
+    environments(resources, defaults, values).assert_edit(
+        &["chart/values-prod.yaml"],
+        |tree| tree.render(PROD),
+        &[TEST],
+    );
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn random_output_is_ignored() {
+    let secret =
+        "apiVersion: v1\nkind: Secret\nmetadata: {name: key-{{ . }} }\nstringData: {key: a{{ randAlphaNum 20 }} }\n";
+    let secret = format!("{{{{ range shuffle \"abcdef\" | splitList \"\" }}}}\n---\n{secret}{{{{ end }}}}");
+    let mut tree = environments(BLOCK, "", RESOURCES).with(&[("chart/templates/secret.yaml", &secret)]);
+    tree.assert_edit(&["chart/values-prod.yaml"], |tree| tree.render(&format!("{PROD} -s templates/web.yaml")), &[]);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_key_that_another_workload_reads_is_refused() {
+    let worker = template(BLOCK).replace("{{ .Release.Name }}", "worker");
+    let mut tree = environments(BLOCK, "", RESOURCES).with(&[("chart/templates/worker.yaml", &worker)]);
+    let refusal = tree.refusal();
+    assert!(refusal.ends_with("resources.requests.cpu of Deployment worker"), "{refusal}");
+    tree.choice.allow_shared = true;
+    assert_eq!(tree.edit(&["chart/values-prod.yaml"]).shared_with.len(), 1);
+}
+
+#[rstest]
+#[case::unread_path("chart/values-prod.yaml", "api.resources", "no key in api.resources of")]
+#[case::other_environment("chart/values-test.yaml", "resources", "chart/values-test.yaml is not a source")]
+#[case::shared_defaults(
+    "chart/values.yaml",
+    "resources",
+    "editing chart/values.yaml would also change Application web-test"
+)]
+#[ignore = "needs helm"]
+fn wrong_flags_are_refused(#[case] file: &str, #[case] path: &str, #[case] want: &str) {
+    let refusal = environments(BLOCK, RESOURCES, "").values(file, path).refusal();
+    assert!(refusal.starts_with(want), "{refusal}");
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn one_of_several_generated_workloads_is_edited_despite_a_missing_dependency() {
+    let worker = template("{{ toJson (default $.Values.resources $queue.resources) }}")
+        .replace(".Release.Name", "print \"web-\" $name");
+    let workers = format!("{{{{ range $name, $queue := .Values.queues }}}}\n---\n{worker}{{{{ end }}}}\n");
+    let chart =
+        "apiVersion: v2\nname: web\nversion: 1.0.0\ndependencies:\n- {name: db, alias: cache, version: ^4.1.0}\n";
+    let mut tree = environments(BLOCK, RESOURCES, "queues:\n  mail:\n    size: 1\n  pdf:\n    size: 1\n").with(&[
+        ("chart/templates/workers.yaml", &workers),
+        ("chart/Chart.yaml", chart),
+        ("chart/charts/db-admin/Chart.yaml", "apiVersion: v2\nname: db-admin\nversion: 1.0.0\n"),
+    ]);
+    tree.name = "web-mail";
+    let placement = tree.edit(&["chart/values-prod.yaml"]);
+    let want = json!({"queues": {"mail": {"size": 1, "resources": {"requests": {"cpu": "250m"}}}, "pdf": {"size": 1}}});
+    assert_eq!(json_documents(&placement.files["chart/values-prod.yaml"]), [want]);
+    assert_eq!(placement.unverified.unwrap(), "chart db is remote, and --offline is set");
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn an_old_entry_for_another_environment_is_ignored() {
+    let old = "charts:\n- {namespace: shop, workload: deployment/web, valuesFile: chart/values-test.yaml}\n";
+    let mut tree = environments(BLOCK, "", RESOURCES).with(&[(FILE, old)]);
+    tree.assert_edit(&["chart/values-prod.yaml"], |tree| tree.render(PROD), &[TEST]);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn an_app_of_apps_entry_is_edited() {
+    let source = "{path: chart, helm: {valuesObject: {{ toJson .settings }} } }";
+    let applications =
+        format!("{{{{ range .Values.apps }}}}\n---\n{}{{{{ end }}}}\n", application("{{ .name }}", source));
+    let values = |cpu| {
+        format!(
+            "apps:\n- {{name: api, settings: {{a: 1}}}}\n- name: web\n  settings: {{resources: {{requests: {{cpu: {cpu}}}}}}}\n"
+        )
+    };
+    let mut tree = chart(BLOCK, RESOURCES).argo("web").with(&[
+        ("root/Chart.yaml", "apiVersion: v2\nname: root\nversion: 1.0.0\n"),
+        ("root/templates/apps.yaml", &applications),
+        ("root/values.yaml", &values("90m")),
+    ]);
+    let placement = tree.edit(&["root/values.yaml"]);
+    assert_eq!((placement.files["root/values.yaml"].clone(), placement.unverified), (values("250m"), None));
+}
+
+fn stored_release(config: &Value) -> Value {
+    let data = base64::engine::general_purpose::STANDARD.encode(template(BLOCK));
+    let metadata = json!({"apiVersion": "v2", "name": "web", "version": "1.0.0"});
+    json!({"chart": {"metadata": metadata, "values": {}, "templates": [{"name": "templates/web.yaml", "data": data}]}, "config": config})
+}
+
+#[test]
+#[ignore = "needs kubectl and helm"]
+fn the_release_secret_supplies_the_chart_and_identifies_the_cluster() {
+    let base = helm_release("  values: {resources: {requests: {cpu: 100m}}}\n");
+    let mut tree = WorkTree::new(&[BASE[0], ("base/web.yaml", &base)]).flux("helm", "web");
+    for name in ["test", "prod"] {
+        tree.put(&format!("{name}/kustomization.yaml"), "resources: [../base]\npatches:\n- path: host.yaml\n");
+        tree.put(&format!("{name}/host.yaml"), &helm_release(&format!("  values:\n    host: {name}\n")));
+    }
+    assert!(tree.refusal().contains("matches several sources"));
+    tree.live.release = Some(stored_release(&json!({"host": "prod"})));
+    assert_eq!(tree.edit(&["prod/host.yaml"]).unverified, None);
+    let cpu = |overlay| {
+        tree.render(&format!("kubectl kustomize {overlay}"))[0]["spec"]["values"]["resources"]["requests"]["cpu"]
+            .clone()
+    };
+    assert_eq!([cpu("prod"), cpu("test")], ["250m", "100m"]);
+}
+
+#[test]
+#[ignore = "needs kubectl and helm"]
+fn values_from_a_generated_config_map_are_edited() {
+    let kustomization = "namespace: shop\nresources: [web.yaml]\nconfigMapGenerator:\n\
+        - {name: size, files: [values.yaml=size.yaml], options: {disableNameSuffixHash: true}}\n";
+    let release = helm_release("  valuesFrom: [{kind: ConfigMap, name: size}]\n");
+    let files = [("kustomization.yaml", kustomization), ("web.yaml", &release), ("size.yaml", RESOURCES)];
+    let mut tree = WorkTree::new(&files).flux("helm", "web");
+    tree.live.release = Some(stored_release(&Value::Null));
+    let placement = tree.edit(&["size.yaml"]);
+    assert_eq!((placement.files["size.yaml"].clone(), placement.unverified), (RESOURCES.replace("100m", "250m"), None));
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_helm_release_is_matched_to_its_values_file() {
+    let values = |zone| format!("zone: {zone}\n{RESOURCES}");
+    let mut tree = chart(BLOCK, "").with(&[("a.yaml", &values("a")), ("b.yaml", &values("b"))]);
+    tree.live.workload["metadata"]["annotations"]["meta.helm.sh/release-name"] = json!("web");
+    tree.live.release = Some(stored_release(&json_documents(&values("b"))[0]));
+    tree.assert_edit(
+        &["b.yaml"],
+        |tree| tree.render("helm template web chart -f b.yaml"),
+        &["helm template web chart -f a.yaml"],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs helm"]
+async fn a_remote_chart_is_downloaded_unless_offline() {
+    use wiremock::{Mock, MockServer, ResponseTemplate, matchers};
+    let (packaged, server) = (chart(BLOCK, RESOURCES), MockServer::start().await);
+    packaged.render("helm package chart");
+    packaged.render("helm repo index .");
+    for file in ["index.yaml", "web-1.0.0.tgz"] {
+        let response =
+            ResponseTemplate::new(200).set_body_bytes(std::fs::read(packaged.directory.path().join(file)).unwrap());
+        Mock::given(matchers::path(format!("/{file}"))).respond_with(response).mount(&server).await;
+    }
+    let source = format!("{{repoURL: '{}', chart: web, targetRevision: 1.0.0}}", server.uri());
+    let mut tree = WorkTree::new(&[("web.yaml", &application("web", &source))]).argo("web");
+    assert!(tree.refusal().ends_with("chart web is remote, and --offline is set"));
+    assert_eq!(server.received_requests().await.unwrap().len(), 0);
+    tree.tools.is_offline = false;
+    let placement = tree.edit(&["web.yaml"]);
+    let helm = &json_documents(&placement.files["web.yaml"])[0]["spec"]["source"]["helm"];
+    assert_eq!((&helm["valuesObject"]["resources"]["requests"]["cpu"], placement.unverified), (&json!("250m"), None));
+}

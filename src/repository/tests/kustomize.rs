@@ -1,0 +1,104 @@
+//! Kustomizations, judged by the real `kubectl kustomize`.
+
+use rstest::rstest;
+
+use super::*;
+
+const DEV: (&str, &str) = ("dev/kustomization.yaml", "resources: [../base]\nnamespace: dev\n");
+const NEW_PATCH: &[&str] = &["prod/kustomization.yaml", "prod/web-resources.yaml"];
+const PATCH: &str = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n\
+    spec: {template: {spec: {containers: [{name: app, resources: {requests: {cpu: 200m}}}]}}}\n";
+const JSON_PATCH: &str =
+    "- {op: replace, path: /spec/template/spec/containers/1/resources/requests/cpu, value: 200m}\n";
+
+fn prod(tree: &WorkTree) -> Vec<Value> {
+    tree.render("kubectl kustomize prod")
+}
+
+fn overlay(rest: &str) -> WorkTree {
+    let kustomization = format!("resources: [../base]\nnamespace: shop\n{rest}");
+    WorkTree::new(&BASE).with(&[DEV, ("prod/kustomization.yaml", &kustomization)])
+}
+
+fn inline(patch: &str) -> String {
+    format!("patches:\n- target: {{kind: Deployment}}\n  patch: |-\n    {}\n", patch.trim_end().replace('\n', "\n    "))
+}
+
+#[rstest]
+#[case::shared_base(String::new(), NEW_PATCH)]
+#[case::patch_file("patches:\n- path: size.yaml\n".to_owned(), &["prod/size.yaml"])]
+#[case::legacy_field("patchesStrategicMerge:\n- size.yaml\n".to_owned(), &["prod/size.yaml"])]
+#[case::inline_patch(inline(PATCH), &["prod/kustomization.yaml"])]
+#[case::image_patch(inline(&PATCH.replace("resources: {requests: {cpu: 200m}}", "image: v2")), NEW_PATCH)]
+#[case::inline_json_patch(inline(JSON_PATCH), &["prod/kustomization.yaml"])]
+#[case::json_patch_file("patches:\n- {path: ops.yaml, target: {name: web}}\n".to_owned(), &["prod/ops.yaml"])]
+#[ignore = "needs kubectl"]
+fn the_winning_layer_of_this_overlay_is_edited(#[case] rest: String, #[case] files: &[&str]) {
+    let patches = [("size.yaml", PATCH), ("ops.yaml", JSON_PATCH)].into_iter().filter(|(file, _)| rest.contains(file));
+    let mut tree = overlay(&rest);
+    patches.for_each(|(file, text)| tree.put(&format!("prod/{file}"), text));
+    tree.assert_edit(files, prod, &["kubectl kustomize dev"]);
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_base_with_one_overlay_is_edited_in_place() {
+    let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", "resources: [../base]\nnamePrefix: eu-\n")]);
+    tree.name = "eu-web";
+    tree.assert_edit(&["base/web.yaml"], prod, &[]);
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_new_patch_targets_one_of_two_copies_of_a_base() {
+    let mut tree = WorkTree::new(&BASE).with(&[
+        ("us/kustomization.yaml", "resources: [../base]\nnamePrefix: us-\n"),
+        ("eu/kustomization.yaml", "resources: [../base]\nnamePrefix: eu-\n"),
+        ("prod/kustomization.yaml", "resources: [../us, ../eu]\nnamePrefix: shop-\n"),
+    ]);
+    tree.name = "shop-eu-web";
+    tree.assert_edit(&["prod/eu-web-resources.yaml", "prod/kustomization.yaml"], prod, &[]);
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn the_owner_selects_an_overlay_that_another_includes() {
+    let owner = flux_kustomization("apps", "./prod");
+    let files = [
+        ("clusters/prod.yaml", owner.as_str()),
+        ("drill/kustomization.yaml", "resources: [../prod]\nnamePrefix: x-\n"),
+    ];
+    overlay("").with(&files).flux("kustomize", "apps").assert_edit(NEW_PATCH, prod, &["kubectl kustomize dev"]);
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_named_base_is_refused_while_another_overlay_reads_it() {
+    let mut tree = overlay("");
+    tree.choice.file = Some("base/web.yaml".to_owned());
+    assert_eq!(tree.refusal(), "editing base/web.yaml would also change dev/kustomization.yaml");
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_value_that_a_replacement_overwrites_is_refused() {
+    let replacement = "configMapGenerator:\n- {name: size, literals: [cpu=120m]}\nreplacements:\n\
+        - source: {kind: ConfigMap, name: size, fieldPath: data.cpu}\n  targets:\n  - select: {kind: Deployment}\n    \
+        fieldPaths: ['spec.template.spec.containers.[name=app].resources.requests.cpu']\n";
+    assert_eq!(
+        overlay(replacement).refusal(),
+        "no key in prod/kustomization.yaml sets the resources of container \"app\""
+    );
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_patch_in_the_flux_kustomization_wins() {
+    let owner = flux_kustomization("apps", "./prod") + "  " + inline(PATCH).replace('\n', "\n  ").trim_end() + "\n";
+    let placement =
+        overlay("").with(&[("clusters/prod.yaml", &owner)]).flux("kustomize", "apps").edit(&["clusters/prod.yaml"]);
+    assert_eq!(
+        (placement.files["clusters/prod.yaml"].clone(), placement.unverified),
+        (owner.replace("200m", "250m"), None)
+    );
+}

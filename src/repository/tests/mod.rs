@@ -1,0 +1,158 @@
+//! Placement in small repositories. The ignored tests need kubectl and helm, and judge by running them on the edited tree:
+//! `cargo test --lib repository:: -- --ignored`.
+
+mod helm;
+mod kustomize;
+mod without_tools;
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::*;
+use crate::core::testing::containers;
+use crate::core::workload::WorkloadKind;
+use crate::manifest::path::json_documents;
+
+const WEB: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: web
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    spec:
+      containers:
+      - name: log
+        image: log
+      - name: app
+        image: web # the shop
+        resources:
+          requests: {cpu: 100m}
+          limits:
+            memory: 128Mi
+";
+
+const BASE: [(&str, &str); 2] = [("base/kustomization.yaml", "resources: [web.yaml]\n"), ("base/web.yaml", WEB)];
+
+const RESOURCES: &str = "resources:\n  requests:\n    cpu: 100m\n";
+
+struct WorkTree {
+    directory: TempDir,
+    names: std::collections::BTreeSet<String>,
+    tools: Tools,
+    live: LiveSource,
+    choice: Choice,
+    name: &'static str,
+}
+
+impl WorkTree {
+    fn new(files: &[(&str, &str)]) -> Self {
+        let (names, live, choice) = Default::default();
+        let tools = Tools { is_offline: true, ..Tools::default() };
+        Self { directory: tempfile::tempdir().unwrap(), names, tools, live, choice, name: "web" }.with(files)
+    }
+
+    fn with(mut self, files: &[(&str, &str)]) -> Self {
+        for (file, text) in files {
+            self.put(file, text);
+        }
+        self
+    }
+
+    fn put(&mut self, file: &str, text: &str) {
+        let path = self.directory.path().join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+        self.names.insert(file.to_owned());
+    }
+
+    fn without_tools(mut self) -> Self {
+        let missing = self.directory.path().join("missing");
+        (self.tools.kubectl, self.tools.helm) = (missing.clone().into(), missing.into());
+        self
+    }
+
+    fn argo(mut self, application: &str) -> Self {
+        let id = format!("{application}:apps/Deployment:shop/web");
+        self.live.workload["metadata"] = json!({"annotations": {"argocd.argoproj.io/tracking-id": id}});
+        self
+    }
+
+    /// `controller`: `kustomize` or `helm`.
+    fn flux(mut self, controller: &str, name: &str) -> Self {
+        self.live.workload = json_documents(WEB).remove(0);
+        self.live.workload["metadata"]["labels"][format!("{controller}.toolkit.fluxcd.io/name")] = json!(name);
+        self
+    }
+
+    fn values(mut self, file: &str, path: &str) -> Self {
+        self.choice.values_file = Some(file.to_owned());
+        self.choice.values_paths.insert("app".to_owned(), path.to_owned());
+        self
+    }
+
+    fn place(&self) -> Result<Placement, PlacementError> {
+        let files = Files::read(self.directory.path(), self.names.clone());
+        let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &[]);
+        let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.name.into() };
+        repository.place(&workload, &self.live, &containers(&[("app", "requests.cpu=250m")]), &self.choice)
+    }
+
+    #[track_caller]
+    fn refusal(&self) -> String {
+        self.place().unwrap_err().to_string()
+    }
+
+    /// Writes the placement, which must be in exactly these files, and checks that a second one is empty.
+    #[track_caller]
+    fn edit(&mut self, files: &[&str]) -> Placement {
+        let placement = self.place().unwrap();
+        assert_eq!(placement.files.keys().collect::<Vec<_>>(), files);
+        placement.files.iter().for_each(|(file, text)| self.put(file, text));
+        assert_eq!(self.place().unwrap().files, Edits::new());
+        placement
+    }
+
+    /// Runs kubectl or helm in the work tree.
+    fn render(&self, line: &str) -> Vec<Value> {
+        let words = line.split(' ').collect::<Vec<_>>();
+        let ran = Command::new(words[0]).args(&words[1..]).current_dir(self.directory.path()).output().unwrap();
+        assert!(ran.status.success(), "{line}: {}", String::from_utf8_lossy(&ran.stderr));
+        json_documents(&String::from_utf8(ran.stdout).unwrap())
+    }
+
+    /// Edits `files`. `ours` must then render the new CPU request and nothing else new; `others` must not change.
+    #[track_caller]
+    fn assert_edit(&mut self, files: &[&str], ours: impl Fn(&Self) -> Vec<Value>, others: &[&str]) {
+        let rest = |tree: &Self| others.iter().map(|line| tree.render(line)).collect::<Vec<_>>();
+        let (mut want, unchanged) = (ours(self), rest(self));
+        let workload = want.iter_mut().find(|object| object["metadata"]["name"] == self.name).unwrap();
+        let all = workload["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
+        all.iter_mut().find(|one| one["name"] == "app").unwrap()["resources"]["requests"]["cpu"] = json!("250m");
+        assert_eq!(self.edit(files).unverified, None);
+        assert_eq!((ours(self), rest(self)), (want, unchanged));
+    }
+}
+
+fn application(name: &str, source: &str) -> String {
+    format!(
+        "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata:\n  name: {name}\nspec:\n  project: default\n  \
+         destination: {{namespace: shop}}\n  source: {source}\n"
+    )
+}
+
+fn flux_kustomization(name: &str, path: &str) -> String {
+    format!(
+        "apiVersion: kustomize.toolkit.fluxcd.io/v1\nkind: Kustomization\nmetadata:\n  name: {name}\nspec:\n  interval: 1h\n  \
+         path: {path}\n"
+    )
+}
+
+fn helm_release(rest: &str) -> String {
+    format!(
+        "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata:\n  name: web\n  namespace: shop\nspec:\n  \
+         interval: 1h\n{rest}"
+    )
+}
