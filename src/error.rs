@@ -278,9 +278,9 @@ impl From<GitError> for CommandError {
     fn from(error: GitError) -> Self {
         match error {
             GitError::NoGit(_) => Self::new(Exit::Usage, error).hint("install git, or add it to $PATH"),
-            GitError::Refused { ref words, .. } => {
-                let words = words.clone();
-                Self::new(Exit::RefusedBefore, error).block(words)
+            GitError::Refused { ref output, .. } => {
+                let output = output.clone();
+                Self::new(Exit::RefusedBefore, error).block(output)
             }
             GitError::File { .. } | GitError::Changed { .. } => Self::new(Exit::RefusedBefore, error),
         }

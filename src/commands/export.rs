@@ -1,4 +1,4 @@
-//! `kubectl kapr export`: a recommendation as a patch or as values, for whoever keeps the manifests.
+//! `kubectl kapr export`: prints a recommendation as a patch or as Helm values.
 
 use std::collections::BTreeMap;
 
@@ -23,28 +23,28 @@ use crate::source::complaint::Fault;
 
 /// Print a recommendation as a patch or as values for your manifests
 ///
-/// Without -f or --set: what the last validated run of the workload proved. Changes nothing. A recommendation from a file or
-/// from --set needs no cluster and no rights; `json6902` has to know the order of the containers and asks for the workload,
-/// unless --manifest names a file that has it.
+/// Without -f or --set, prints the values of the workload's last validated run. Changes nothing. With -f or --set it
+/// needs no cluster access, except that `json6902` reads the container order from the workload unless --manifest is
+/// given.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::examples::EXPORT)]
 pub struct ExportArgs {
     #[command(flatten)]
     pub source: SourceArgs,
-    /// What to print
+    /// The output format
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
     pub format: Format,
-    /// The manifest that the patch is for: it tells sidecars and the order of containers
+    /// The manifest to patch, which identifies sidecars and the container order
     #[arg(long, value_name = "FILE")]
     pub manifest: Option<String>,
-    /// Where the chart has the resources of a container, as CONTAINER=PATH; may be repeated
+    /// The path of a container's resources in the Helm values, as CONTAINER=PATH; may be repeated
     #[arg(long, value_name = "CONTAINER=PATH")]
     pub values_path: Vec<String>,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// A component: a folder that your kustomization names under `components`
+    /// A component to list under `components` in your kustomization
     #[default]
     Kustomize,
     /// For `kubectl patch --patch-file`
@@ -55,11 +55,11 @@ pub enum Format {
     HelmValues,
     /// For `kubectl apply --server-side`
     Ssa,
-    /// The recommendation itself, as `inject`, `plan` and `rollout` take it with -f
+    /// A recommendation file for `inject`, `plan` and `rollout`
     Recommendation,
 }
 
-/// A recommendation and what is said about it.
+/// A recommendation with its header lines and template layout.
 struct Chosen {
     recommendation: Recommendation,
     advice: Option<Advice>,
@@ -79,7 +79,7 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         None => given(args, &here(kube)?, None).await?,
     };
     if all.len() > 1 && !matches!(args.format, Format::Kustomize | Format::Ssa | Format::Recommendation) {
-        let sentence = format!("there are {} recommendations, and this format takes one", all.len());
+        let sentence = format!("this format supports one recommendation, but {} were given", all.len());
         return Err(CommandError::usage(sentence).hint("name the workload as TYPE/NAME"));
     }
     let replaces = matches!(args.format, Format::Kustomize | Format::Strategic | Format::Ssa);
@@ -93,7 +93,7 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
             leave_injected_out(session, &mut one.recommendation).await?;
         }
         one.template = match (&args.manifest, &session) {
-            // It says nothing of the template.
+            // This format does not depend on the template.
             _ if args.format == Format::Recommendation => None,
             (Some(file), _) => Some(from_file(file, one, kube.namespace.is_none())?),
             (None, Some(session)) => Some(from_cluster(session, &one.recommendation).await?),
@@ -101,7 +101,7 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         };
     }
     if args.format == Format::Kustomize && all.iter().any(|one| one.template.is_none()) {
-        tell("Note: kustomize puts the containers that a patch names first; --manifest FILE keeps the order\n");
+        tell("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
     }
     print(&text(args.format, &all, &paths))?;
     Ok(Exit::Done)
@@ -117,7 +117,7 @@ async fn given(args: &ExportArgs, here: &Here, session: Option<&Session>) -> Com
     Ok(chosen.collect())
 }
 
-/// What the last run that ended well proved.
+/// The values of the last validated run.
 async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<Chosen> {
     if args.source.workload.is_empty() {
         return Err(CommandError::usage("name a workload, or a recommendation with -f or --set"));
@@ -148,11 +148,11 @@ async fn from_cluster(session: &Session, recommendation: &Recommendation) -> Com
     let text = session.cluster.manifest(workload).await?;
     let text = text.ok_or_else(|| {
         CommandError::refused(format!("{workload} not found in namespace {:?}", workload.namespace))
-            .hint("--manifest FILE names a manifest to read instead")
+            .hint("pass --manifest FILE to read a file instead")
     })?;
-    // Its place in one long line of JSON would tell nobody anything.
+    // A position in a single line of JSON is not useful.
     let found = Template::find(&text, recommendation, false).map_err(|fault| CommandError::refused(fault.text))?;
-    found.ok_or_else(|| CommandError::say(Exit::Unexpected, format!("the API server did not answer with {workload}")))
+    found.ok_or_else(|| CommandError::say(Exit::Unexpected, format!("the API server did not return {workload}")))
 }
 
 pub fn complaint(fault: Fault, name: &str, text: &str) -> CommandError {
@@ -179,7 +179,7 @@ fn text(format: Format, all: &[Chosen], paths: &BTreeMap<String, String>) -> Str
     });
     let exports = exports.collect::<Vec<_>>();
     if format == Format::Kustomize {
-        let usage = "Keep this as kustomization.yaml in a folder, and name the folder under components: of your own.";
+        let usage = "Save this as kustomization.yaml in a directory, and list that directory under components:.";
         let about = exports.iter().flat_map(|export| export.about.to_vec()).collect::<Vec<_>>();
         let heads = exports.first().map(|first| Export { about: &about, ..*first }.head(usage));
         return heads.unwrap_or_default() + &yaml(&component(&exports));

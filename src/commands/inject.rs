@@ -1,4 +1,4 @@
-//! `kubectl kapr inject`: manifests in, the same manifests with the recommended values out.
+//! `kubectl kapr inject`: a filter that writes recommended values into manifests.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -23,10 +23,9 @@ use crate::store::Store as _;
 
 /// Write recommended values into manifests, in a pipe
 ///
-/// Reads manifests, changes the requests and limits of the containers that a recommendation names, and prints everything.
-/// Comments, order and spelling stay, other objects pass through, and a second time changes nothing. Needs no cluster and no
-/// rights. As a KRM function it takes a `ResourceList` whose functionConfig is the recommendation. With --proven it asks the
-/// cluster: each workload gets what its last validated run proved.
+/// Reads manifests, sets the requests and limits of the recommended containers, and prints the result. Comments, order
+/// and formatting are preserved, other objects pass through, and the command is idempotent. As a KRM function it takes
+/// a `ResourceList` whose functionConfig is the recommendation. Only --proven needs cluster access.
 #[derive(Args, Clone, Debug, Default)]
 pub struct InjectArgs {
     /// The workload that --set is for, as TYPE/NAME or TYPE NAME
@@ -41,22 +40,20 @@ pub struct InjectArgs {
     /// New values of one container, as CONTAINER=requests.cpu=250m,limits.memory=256Mi; may be repeated
     #[arg(long, value_name = "VALUES")]
     pub set: Vec<String>,
-    /// Give each workload of the manifests the values that its last validated run in the cluster proved
+    /// Use the values of each workload's last validated run in the cluster
     #[arg(long, conflicts_with_all = ["workload", "recommendation", "set"])]
     pub proven: bool,
-    /// Refuse what would be left out: entries of a report, or containers that cannot take their values
+    /// Fail instead of skipping report entries or containers
     #[arg(long)]
     pub strict: bool,
 }
 
-/// What a stream of manifests may be: several times the largest that anybody renders.
+/// The input size limit, well above any realistic render.
 const MAX_BYTES: u64 = 256 << 20;
 
 pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     if args.filename.iter().chain(&args.recommendation).filter(|file| *file == "-").count() > 1 {
-        return Err(CommandError::usage(
-            "standard input can be read once: give only one - for manifests and recommendations",
-        ));
+        return Err(CommandError::usage("standard input can be read once: pass - for only one file"));
     }
     let here = here(kube)?;
     let source = SourceArgs {
@@ -77,16 +74,17 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         Some((name, text)) if given.is_empty() => configured(name, text, &here.namespace)?,
         _ => given,
     };
-    let wishes = wanted.iter().map(|one| Wish {
+    let injections = wanted.iter().map(|one| Wish {
         recommendation: &one.recommendation,
         any_namespace: !one.namespaced && !here.is_given,
         advice: one.advice.as_ref(),
     });
-    let wishes = wishes.collect::<Vec<_>>();
-    let (mut out, mut said, mut found) = (String::new(), String::new(), vec![false; wishes.len()]);
-    let inject = |(name, text): &(&str, String)| inject(text, &wishes).map_err(|fault| complaint(fault, name, text));
+    let injections = injections.collect::<Vec<_>>();
+    let (mut out, mut notes, mut found) = (String::new(), String::new(), vec![false; injections.len()]);
+    let inject =
+        |(name, text): &(&str, String)| inject(text, &injections).map_err(|fault| complaint(fault, name, text));
     let all = texts.iter().map(inject).collect::<CommandResult<Vec<_>>>()?;
-    // What a tool advises may fit nothing here; what a person wants and nobody can take is an error.
+    // A recommender's output may not apply at all; explicit values that apply nowhere are an error.
     let is_refused =
         args.strict || all.iter().all(|one| one.taken == 0) && wanted.iter().any(|one| one.advice.is_none());
     for ((name, text), injected) in texts.iter().zip(all) {
@@ -94,24 +92,25 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
             return Err(complaint(first.why.clone(), name, text));
         }
         append(&mut out, &injected.text);
-        said.push_str(&summary(&injected, name));
+        notes.push_str(&summary(&injected, name));
         found.iter_mut().zip(injected.found).for_each(|(found, here)| *found |= here);
     }
     print(&out)?;
-    for (wish, _) in wishes.iter().zip(found).filter(|(_, found)| !*found) {
-        let workload = &wish.recommendation.workload;
-        let place = if wish.any_namespace { String::new() } else { format!(" in namespace {}", workload.namespace) };
-        let _ = writeln!(said, "Warning: there is no manifest of {workload}{place}");
+    for (injection, _) in injections.iter().zip(found).filter(|(_, found)| !*found) {
+        let workload = &injection.recommendation.workload;
+        let place =
+            if injection.any_namespace { String::new() } else { format!(" in namespace {}", workload.namespace) };
+        let _ = writeln!(notes, "Warning: there is no manifest of {workload}{place}");
     }
-    let is_known = !wanted.is_empty() && said.is_empty();
-    tell(if is_known { "nothing to change: the manifests have these values\n" } else { &said });
+    let is_known = !wanted.is_empty() && notes.is_empty();
+    tell(if is_known { "nothing to change: the manifests already have these values\n" } else { &notes });
     Ok(Exit::Done)
 }
 
-/// What the cluster's records prove of the workloads in these texts. One without a namespace is meant for ours.
+/// The validated values of the workloads in these texts. The session's namespace is the default.
 async fn proven_for(texts: impl Iterator<Item = &str>, session: &Session) -> CommandResult<Vec<Wanted>> {
     let ours = &session.connection.namespace;
-    // What is no YAML is said by whoever reads it in earnest.
+    // Invalid YAML is reported later, by the injection.
     let workloads = texts.flat_map(|text| workload_refs(text, ours).unwrap_or_default()).collect::<BTreeSet<_>>();
     let mut wanted = Vec::new();
     for namespace in workloads.iter().map(|workload| &workload.namespace).collect::<BTreeSet<_>>() {
@@ -131,7 +130,7 @@ async fn proven_for(texts: impl Iterator<Item = &str>, session: &Session) -> Com
                 policy: PolicyPatch::default(),
                 origin: Origin { source, document: None, line: None },
                 namespaced: true,
-                // A container that only the pods have is left out and named.
+                // Skip and report injected sidecars instead of failing.
                 advice: Some(Advice::default()),
             });
         }
@@ -142,7 +141,7 @@ async fn proven_for(texts: impl Iterator<Item = &str>, session: &Session) -> Com
     Ok(wanted)
 }
 
-/// One stream of both, as `kubectl apply` reads it.
+/// Concatenates two streams into one that `kubectl apply` accepts.
 fn append(out: &mut String, text: &str) {
     let is_json = |text: &str| text.trim_start().starts_with('{');
     if !out.is_empty() && !text.is_empty() {
@@ -152,7 +151,7 @@ fn append(out: &mut String, text: &str) {
     out.push_str(text);
 }
 
-/// The recommendation that comes with the manifests, as a KRM function gets it.
+/// The recommendation in the `functionConfig` of a KRM function's input.
 fn configured(name: &str, text: &str, namespace: &str) -> CommandResult<Vec<Wanted>> {
     if is_function_input(text) {
         let config = document::read_function_config(name, text, namespace);
@@ -181,7 +180,7 @@ pub fn read(file: &str) -> CommandResult<String> {
     decode(bytes).map_err(|line| SourceError::NotText { name: file.to_owned(), line }.into())
 }
 
-/// What was done, for people: the result itself is the text.
+/// The summary for stderr.
 fn summary(injected: &Injected, file: &str) -> String {
     let mut text = String::new();
     for change in &injected.changes {

@@ -1,4 +1,4 @@
-//! What the last validated run of a workload proved, for the commands that write it down.
+//! The values of a workload's last validated run, for `commit`, `export` and `inject`.
 
 use super::session::{Session, tell, warn};
 use super::wanted_args::injected;
@@ -12,10 +12,10 @@ use crate::core::status::command;
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult};
 
-/// The values as a recommendation, and the run that proved them.
+/// The values as a recommendation, and the run that validated them.
 pub fn proven<'a>(workload: &WorkloadRef, record: &'a Record) -> CommandResult<(Recommendation, Validated<'a>)> {
     let Some(run) = record.validated() else {
-        return Err(CommandError::refused(format!("no run of {workload} that is kept was validated"))
+        return Err(CommandError::refused(format!("{workload} has no validated run in its record"))
             .hint(command("history", workload)));
     };
     if let Some(denial) = record.denial(&run.started.revision) {
@@ -30,7 +30,7 @@ pub fn proven<'a>(workload: &WorkloadRef, record: &'a Record) -> CommandResult<(
     Ok((made.map_err(|error| CommandError::new(Exit::Unexpected, error))?, run))
 }
 
-/// A container that is put into each new pod has no place in a manifest of the workload. Returns the workload, if it is there.
+/// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.
 pub async fn leave_injected_out(session: &Session, one: &mut Recommendation) -> CommandResult<Option<WorkloadView>> {
     let Some(found) = session.find(&one.workload).await? else { return Ok(None) };
     let mut wanted = one.containers().clone();
@@ -44,11 +44,11 @@ pub async fn leave_injected_out(session: &Session, one: &mut Recommendation) -> 
     }
     let (workload, names) = (&found.reference, names.join(", "));
     let sentence = format!(
-        "the template of {workload} has no {names}: it is added to each new pod, as by the injector of a service mesh"
+        "the template of {workload} has no {names}: it is injected into each new pod, for example by a service mesh"
     );
     wanted.retain(|name, _| !added.contains_key(name));
     if wanted.is_empty() {
-        return Err(CommandError::refused(sentence).hint("set its resources where it is added"));
+        return Err(CommandError::refused(sentence).hint("set its resources in the injector's configuration"));
     }
     tell(&format!("left out: {sentence}; set its resources there\n"));
     *one = Recommendation::new(workload.clone(), wanted).map_err(|error| CommandError::new(Exit::Unexpected, error))?;

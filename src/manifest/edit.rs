@@ -1,5 +1,4 @@
-//! The smallest changes of a text that give a container other requests and limits. Comments, order, quotes and spelling
-//! of everything else stay.
+//! Minimal text edits that set a container's requests and limits. Comments, order and quoting are preserved.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -10,26 +9,26 @@ use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Key, Resources};
 use crate::source::complaint::Fault;
 
-/// Bytes of the text and what shall stand there instead.
+/// A byte range and its replacement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Edit {
     pub bytes: Range<usize>,
     pub text: String,
 }
 
-/// Requests and limits, each with its keys.
+/// `requests` and `limits`, each with its keys.
 const PARTS: [(&str, [Key; 2]); 2] =
     [("requests", [Key::RequestsCpu, Key::RequestsMemory]), ("limits", [Key::LimitsCpu, Key::LimitsMemory])];
 
-/// How much deeper a new block stands than the field that it belongs to.
+/// The indentation of a new nested block.
 const STEP: usize = 2;
 
-/// What the manifest gives the container. What is no quantity counts as absent: it is replaced.
+/// The container's resources. An invalid quantity counts as absent and is replaced.
 pub fn read(container: &Node) -> Result<Resources, Fault> {
     field(container, "resources")?.map_or(Ok(Resources::default()), read_block)
 }
 
-/// The same of what stands under `resources`, or where a chart has it.
+/// Reads a map of `requests` and `limits`.
 pub fn read_block(block: &Node) -> Result<Resources, Fault> {
     let mut have = Resources::default();
     for (part, keys) in PARTS {
@@ -54,15 +53,14 @@ const fn name(key: Key) -> &'static str {
     if key.is_cpu() { "cpu" } else { "memory" }
 }
 
-/// Writes the edits for one container.
+/// Builds edits for one document.
 pub struct Writer<'a> {
     pub text: &'a str,
     pub document: &'a Document,
 }
 
 impl Writer<'_> {
-    /// The edits that give the container these values, each of which differs from what it has. In order: where two
-    /// begin at the same place, the first goes first.
+    /// The edits that set `changes` on a container. Edits at the same offset apply in the order returned.
     pub fn edits(&self, container: &Node, changes: &Resources) -> Result<Vec<Edit>, Fault> {
         self.own(container)?;
         match container.entry("resources") {
@@ -71,8 +69,7 @@ impl Writer<'_> {
         }
     }
 
-    /// The same for a chart's values: the block is the field `path` of the map, and what is missing of the way there is
-    /// added.
+    /// Like `edits`, for the block at `path` below a map. Missing keys are created.
     pub fn edits_below(&self, map: &Node, path: &[&str], changes: &Resources) -> Result<Vec<Edit>, Fault> {
         self.own(map)?;
         let Some((first, rest)) = path.split_first() else { return Ok(Vec::new()) };
@@ -87,7 +84,7 @@ impl Writer<'_> {
             Some(entry) if entry.value.value == Value::Null || entry.value.is_empty_map() => {
                 Ok(vec![self.replace_empty(entry, &in_one_line(rest))])
             }
-            Some(entry) => Err(Fault::at(entry.value.place, format!("{first} holds no fields"))),
+            Some(entry) => Err(Fault::at(entry.value.place, format!("{first} is not a map"))),
             None if is_flow => Ok(vec![self.append(map, &format!("{}: {}", word(first, json), in_one_line(rest)))]),
             None => Ok(vec![self.append(map, &block_below(path, changes, column(map), self.newline()))]),
         }
@@ -121,20 +118,20 @@ impl Writer<'_> {
         Ok(edits)
     }
 
-    /// Refuses what something else refers to: it would change there too.
+    /// Fails if an alias refers to the node, because the edit would apply there too.
     pub(super) fn own(&self, node: &Node) -> Result<(), Fault> {
         if node.anchor != 0 && self.document.referred.contains(&node.anchor) {
-            return Err(Fault::at(node.place, "something else refers to this by an alias: write the values out"));
+            return Err(Fault::at(node.place, "a YAML alias refers to this node; replace the alias with its values"));
         }
         Ok(())
     }
 
-    /// Changes and adds values of a part that is there.
+    /// Updates and adds quantities in an existing `requests` or `limits`.
     fn amounts(&self, part: &Entry, values: &[(Key, u64)], json: bool) -> Result<Vec<Edit>, Fault> {
         if part.value.entries().is_empty() {
             return Ok(vec![self.replace_empty(part, &flow_amounts(values, json))]);
         }
-        // What is new comes last: behind an entry without a value both begin at the same place.
+        // Additions go last, because after an empty value both edits start at the same offset.
         let (mut edits, mut new) = (Vec::new(), Vec::new());
         for &(key, value) in values {
             let shown = key.exact(value);
@@ -146,7 +143,7 @@ impl Writer<'_> {
             self.own(&entry.value)?;
             match &entry.value.value {
                 Value::Scalar { style: Quotes::Block, .. } | Value::List { .. } | Value::Map { .. } | Value::Alias => {
-                    return Err(Fault::at(entry.value.place, format!("{key} is not a single value on one line")));
+                    return Err(Fault::at(entry.value.place, format!("{key} is not a single-line scalar")));
                 }
                 Value::Null => edits.push(self.replace_empty(entry, &word(&shown, json))),
                 Value::Scalar { style, .. } => {
@@ -163,10 +160,10 @@ impl Writer<'_> {
         Ok(edits)
     }
 
-    /// Puts a value where nothing, `null` or `{}` stands.
+    /// Replaces an empty value, `null` or `{}`.
     pub(super) fn replace_empty(&self, entry: &Entry, value: &str) -> Edit {
         if entry.value.bytes.is_empty() || entry.value.end().is_none() {
-            // Behind the colon: where a value that is not written would be, only the parser knows.
+            // An empty value has no reliable position, so insert after the colon.
             let colon = self.text[entry.key.bytes.end..].find(':').map_or(0, |at| at + 1);
             let at = entry.key.bytes.end + colon;
             return Edit { bytes: at..at, text: format!(" {value}") };
@@ -182,7 +179,7 @@ impl Writer<'_> {
         self.append(block, &block_part(part, values, indent, self.newline()))
     }
 
-    /// A new `resources` behind the image, where people look for it, or else behind the name.
+    /// Inserts `resources` after `image`, or else after `name`.
     fn insert_resources(&self, container: &Node, changes: &Resources) -> Result<Edit, Fault> {
         let Value::Map { entries, flow: false } = &container.value else {
             let json = speaks_json(container);
@@ -192,13 +189,13 @@ impl Writer<'_> {
         let one_line = |entry: &&Entry| matches!(&entry.value.value, Value::Scalar { style, text } if *style != Quotes::Block && !text.contains('\n'));
         let behind =
             ["image", "name"].iter().find_map(|name| entries.iter().find(|e| e.name() == *name).filter(one_line));
-        let behind = behind.ok_or_else(|| Fault::at(container.place, "this container has no name on one line"))?;
+        let behind = behind.ok_or_else(|| Fault::at(container.place, "this container has no single-line name"))?;
         let indent = column(container);
         let text = block_below(&["resources"], changes, indent, self.newline());
         Ok(self.new_line(behind.value.bytes.end, indent, &text))
     }
 
-    /// One more entry at the end of a mapping that has some.
+    /// Appends an entry to a non-empty map.
     pub(super) fn append(&self, map: &Node, entry: &str) -> Edit {
         let end = map.entries().last().and_then(|last| last.value.end().or_else(|| last.key.end().map(|end| end + 1)));
         let end = end.unwrap_or(map.bytes.end);
@@ -208,9 +205,9 @@ impl Writer<'_> {
         self.new_line(end, column(map), entry)
     }
 
-    /// A line of its own behind the line that the byte is on, so that a comment there stays where it is.
+    /// Inserts a line after the one that contains `byte`, so that a trailing comment stays in place.
     pub(super) fn new_line(&self, byte: usize, indent: usize, text: &str) -> Edit {
-        // The end of a block of text is behind its last line break.
+        // A block scalar ends after its last line break.
         let byte = self.text[..byte].trim_end_matches(['\r', '\n']).len();
         let rest = &self.text[byte..];
         let line = rest.find('\n').map_or(rest, |end| &rest[..end]);
@@ -223,7 +220,7 @@ impl Writer<'_> {
     }
 }
 
-/// How the lines of a text end.
+/// The line ending that a text uses.
 pub fn newline(text: &str) -> &'static str {
     if text.find('\n').is_some_and(|at| text[..at].ends_with('\r')) { "\r\n" } else { "\n" }
 }
@@ -232,13 +229,13 @@ pub fn speaks_json(map: &Node) -> bool {
     map.entries().first().is_some_and(|entry| is_json(map, entry))
 }
 
-/// Keys in quotes in a mapping in flow style: JSON, which has to stay JSON.
+/// A flow map with double-quoted keys is JSON, and must stay valid JSON.
 fn is_json(map: &Node, entry: &Entry) -> bool {
     matches!(map.value, Value::Map { flow: true, .. })
         && matches!(entry.key.value, Value::Scalar { style: Quotes::Double, .. })
 }
 
-/// How far the keys of a block mapping are indented.
+/// The indentation of the keys in a block map.
 pub(super) fn column(map: &Node) -> usize {
     // A key with a tag or an anchor starts further right.
     map.entries().iter().map(|entry| entry.key.place.column - 1).min().unwrap_or(0)
@@ -263,7 +260,7 @@ fn flow_amounts(values: &[(Key, u64)], json: bool) -> String {
     format!("{{{}}}", values.collect::<Vec<_>>().join(", "))
 }
 
-/// A block below the keys that lead to it, the first of which is indented so far. The first line is not.
+/// A resources block nested under `path`, at `indent`. The caller indents the first line.
 pub fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &str) -> String {
     let mut text = String::new();
     for (depth, key) in path.iter().enumerate() {
@@ -282,7 +279,7 @@ pub fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &
     text
 }
 
-/// `requests:` with its values below it. The first line is not indented: whoever puts it somewhere does that.
+/// `requests:` or `limits:` with its quantities. The caller indents the first line.
 fn block_part(part: &str, values: &[(Key, u64)], indent: usize, newline: &str) -> String {
     let indent = " ".repeat(indent);
     let lines = values.iter().map(|&(key, value)| format!("{newline}{indent}{}: {}", name(key), key.exact(value)));

@@ -1,4 +1,4 @@
-//! A recommendation as a text that other tools take: kustomize, `kubectl patch`, server-side apply, Helm.
+//! A recommendation as input for kustomize, `kubectl patch`, server-side apply or Helm.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use crate::core::resources::Resources;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 use crate::source::complaint::Fault;
 
-/// Where a container stands in a pod template, and which parts of its resources are there already.
+/// A container's position in the pod template, and which of its resource fields exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Slot {
     /// `containers`, or `initContainers` for a sidecar.
@@ -24,17 +24,17 @@ struct Slot {
     limits: bool,
 }
 
-/// What a patch has to know of the template that it is for.
+/// The layout of the pod template that a patch targets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Template {
-    /// The containers of the recommendation.
+    /// The recommended containers.
     slots: BTreeMap<String, Slot>,
-    /// The names of every container, in both lists.
+    /// All container names, by list.
     order: BTreeMap<&'static str, Vec<String>>,
 }
 
 impl Template {
-    /// Looks the containers of a recommendation up in a manifest of its workload; `None` when that is not in the text.
+    /// Locates the recommended containers in the workload's manifest; `None` if the text does not contain it.
     pub fn find(text: &str, recommendation: &Recommendation, any_namespace: bool) -> Result<Option<Self>, Fault> {
         for document in parse(text)? {
             let mut found = workloads(&document).into_iter();
@@ -78,31 +78,30 @@ fn is_map(node: &Node) -> bool {
     matches!(node.value, Value::Map { .. })
 }
 
-/// What a patch says of the containers that it does not change.
+/// Whether a patch lists the containers that it does not change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Others {
-    /// Nothing: the API server keeps the order of the template.
+    /// Omit them: the API server keeps the template's order.
     Silent,
-    /// Their names, as far as they stand before a changed one: kustomize puts what a patch names first.
+    /// Name those before a changed one, because kustomize moves patched containers to the front.
     Named,
 }
 
-/// A recommendation to be written down, and what is said about it above the text.
+/// A recommendation to export, with its header comment.
 #[derive(Clone, Copy, Debug)]
 pub struct Export<'a> {
     pub recommendation: &'a Recommendation,
-    /// Without it every container is taken for an ordinary one.
+    /// Without it, no container is treated as a sidecar.
     pub template: Option<&'a Template>,
-    /// Where the numbers come from: one line each.
+    /// Header lines that state the origin of the values.
     pub about: &'a [String],
 }
 
 impl Export<'_> {
-    /// A patch for `kubectl patch`, which is a manifest for server-side apply too: it names the object and only what
-    /// shall be changed of it.
+    /// A strategic merge patch, which is also a partial manifest for server-side apply.
     pub fn object(&self, others: Others) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
-        // A base often names no namespace; kustomize finds it by the target.
+        // A base often has no namespace; kustomize matches by the patch's target.
         let metadata = match others {
             Others::Silent => json!({"name": name, "namespace": namespace}),
             Others::Named => json!({"name": name}),
@@ -110,7 +109,7 @@ impl Export<'_> {
         part(*kind, &metadata, LISTS.map(|list| (list, self.list(list, others))))
     }
 
-    /// The recommendation itself, as every command reads it (docs/recommendation.md).
+    /// The recommendation file itself (docs/recommendation.md).
     pub fn document(&self) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         let entry = |(name, values): (&String, &Resources)| {
@@ -132,7 +131,7 @@ impl Export<'_> {
         })
     }
 
-    /// The entries of one list, in the order of the template where that is known.
+    /// The entries of one container list, in the template's order if it is known.
     fn list(&self, list: &'static str, others: Others) -> Vec<Json> {
         let wanted = self.recommendation.containers();
         let entry = |name: &String| entry(name, wanted.get(name));
@@ -145,8 +144,7 @@ impl Export<'_> {
         order[..last].iter().filter(|name| others == Others::Named || is_here(name)).map(entry).collect()
     }
 
-    /// Operations of a JSON patch (RFC 6902). Each container is tested by name first: in a template of another order the
-    /// patch fails as a whole.
+    /// A JSON patch (RFC 6902). It tests each container's name first, so it fails as a whole if the order has changed.
     pub fn operations(&self, template: &Template) -> Json {
         let mut operations = Vec::new();
         for (name, wanted) in self.recommendation.containers() {
@@ -174,8 +172,8 @@ impl Export<'_> {
         json!(operations)
     }
 
-    /// Values for a chart. A chart decides itself where resources stand: `paths` says it for a container, otherwise it is
-    /// `resources`, or `CONTAINER.resources` where there are several.
+    /// Helm values. `paths` gives each container's key; the default is `resources`, or `CONTAINER.resources` for
+    /// several.
     pub fn values(&self, paths: &BTreeMap<String, String>) -> Json {
         let containers = self.recommendation.containers();
         let mut root = json!({});
@@ -188,7 +186,7 @@ impl Export<'_> {
         root
     }
 
-    /// The lines above a text, each as a comment.
+    /// The header comment.
     pub fn head(&self, usage: &str) -> String {
         let lines = self.about.iter().map(String::as_str).chain(usage.lines());
         lines.fold(String::new(), |mut text, line| {
@@ -198,7 +196,7 @@ impl Export<'_> {
     }
 }
 
-/// A kustomize component with a patch for each workload: one more line under `components` of a kustomization.
+/// A kustomize component with one patch per workload.
 pub fn component(exports: &[Export<'_>]) -> Json {
     let patches = exports.iter().map(|export| {
         let workload = &export.recommendation.workload;
@@ -214,7 +212,7 @@ pub fn component(exports: &[Export<'_>]) -> Json {
     })
 }
 
-/// What a patch says of a workload.
+/// A partial manifest with only these containers.
 fn part(kind: WorkloadKind, metadata: &Json, lists: [(&str, Vec<Json>); 2]) -> Json {
     let lists = lists.into_iter().filter(|(_, entries)| !entries.is_empty());
     let lists = lists.map(|(list, entries)| (list.to_owned(), Json::Array(entries))).collect::<Map<_, _>>();
@@ -226,7 +224,7 @@ fn part(kind: WorkloadKind, metadata: &Json, lists: [(&str, Vec<Json>); 2]) -> J
     })
 }
 
-/// A container with its values, or only by its name.
+/// A container entry, with or without resources.
 fn entry(name: &str, values: Option<&Resources>) -> Json {
     match values {
         Some(values) => json!({"name": name, "resources": block(values)}),
@@ -234,7 +232,7 @@ fn entry(name: &str, values: Option<&Resources>) -> Json {
     }
 }
 
-/// The values as text, as people write them.
+/// The `requests` and `limits` maps, with quantities as strings.
 fn block(wanted: &Resources) -> Json {
     let mut block = json!({});
     for (key, value) in wanted.present() {
@@ -258,7 +256,7 @@ fn merge(into: &mut Json, from: Json) {
 
 /// YAML in block style.
 pub fn yaml(value: &Json) -> String {
-    serde_saphyr::to_string(value).expect("maps with text keys, lists and text are always YAML")
+    serde_saphyr::to_string(value).expect("JSON values always serialize as YAML")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The texts that `export` writes.
+//! The output formats of `export`.
 
 use insta::assert_snapshot;
 
@@ -102,9 +102,9 @@ fn values_for_a_chart() {
     "#);
 }
 
-/// What one command prints, another one reads.
+/// The exported recommendation is valid input for the other commands.
 #[test]
-fn a_recommendation_comes_back_as_it_was() {
+fn a_recommendation_round_trips() {
     let recommendation = recommendation(&["app=requests.cpu=250m,limits.memory=96Mi", "1=requests.memory=48M"]);
     let export = Export { recommendation: &recommendation, template: None, about: &[] };
     let read = document::read("web.yaml", &yaml(&export.document()), "default").unwrap();

@@ -1,34 +1,33 @@
-//! Where the workloads of a text and their containers are: in documents, in a `List`, and in the `ResourceList` that
-//! kustomize and kpt hand to a function.
+//! Lookup of workloads and containers in YAML documents, in a `List`, and in the `ResourceList` of a KRM function.
 
 use super::tree::{Document, Node, Value};
 use crate::core::nearest::nearest;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 use crate::source::complaint::{Fault, quote};
 
-/// A workload of a text, as far as it has to be known to tell which one it is.
+/// A workload in a document.
 #[derive(Clone, Copy, Debug)]
 pub struct Found<'a> {
     pub kind: WorkloadKind,
     pub name: &'a str,
-    /// Manifests often leave it to whoever applies them.
+    /// Often omitted and set at apply time.
     pub namespace: Option<&'a str>,
     pub node: &'a Node,
 }
 
-/// A container of a pod template that a resize can change.
+/// A resizable container of a pod template.
 #[derive(Clone, Copy, Debug)]
 pub struct Container<'a> {
     pub name: &'a str,
     /// `containers`, or `initContainers` for a sidecar.
     pub list: &'static str,
-    /// Its place in that list, from zero.
+    /// The index in that list.
     pub index: usize,
     pub node: &'a Node,
 }
 
 impl Found<'_> {
-    /// Whether it is the workload that is meant. One without a namespace is: where it will be applied is not known here.
+    /// A manifest without a namespace matches any namespace.
     pub fn is(&self, workload: &WorkloadRef, any_namespace: bool) -> bool {
         self.kind == workload.kind
             && self.name == workload.name
@@ -36,7 +35,7 @@ impl Found<'_> {
     }
 }
 
-/// Every workload of a document, in the order of the text.
+/// The workloads of a document, in text order.
 pub fn workloads(document: &Document) -> Vec<Found<'_>> {
     let mut found = Vec::new();
     collect(&document.root, &mut found);
@@ -60,7 +59,7 @@ fn collect<'a>(node: &'a Node, found: &mut Vec<Found<'a>>) {
     }
 }
 
-/// What a KRM function is given and gives back.
+/// Whether the node is the input of a KRM function.
 pub fn is_resource_list(node: &Node) -> bool {
     let word = |name| node.get(name).and_then(Node::text).unwrap_or_default();
     word("kind") == "ResourceList" && word("apiVersion").starts_with("config.kubernetes.io/")
@@ -74,7 +73,7 @@ pub fn containers<'a>(found: &Found<'a>) -> Result<Vec<Container<'a>>, Fault> {
     Ok(all)
 }
 
-/// The same with every init container: of a sidecar a patch says only what it changes.
+/// All containers, including ordinary init containers.
 fn every_container<'a>(found: &Found<'a>) -> Result<Vec<Container<'a>>, Fault> {
     let mut node = found.node;
     for (name, path) in [("spec", "spec"), ("template", "spec.template"), ("spec", "spec.template.spec")] {
@@ -84,7 +83,7 @@ fn every_container<'a>(found: &Found<'a>) -> Result<Vec<Container<'a>>, Fault> {
     let mut all = Vec::new();
     for list in ["containers", "initContainers"] {
         for (index, item) in field(node, list)?.map(Node::items).unwrap_or_default().iter().enumerate() {
-            // Strictly read is only the container that is to be changed.
+            // Only the container to be edited is parsed strictly.
             let Some(name) = item.get("name").and_then(Node::text) else { continue };
             all.push(Container { name, list, index, node: item });
         }
@@ -92,7 +91,7 @@ fn every_container<'a>(found: &Found<'a>) -> Result<Vec<Container<'a>>, Fault> {
     Ok(all)
 }
 
-/// The container of that name, or a complaint that says which there are.
+/// The container with that name, or an error that lists the others.
 pub fn named<'a, 'b>(found: &Found<'_>, there: &'b [Container<'a>], name: &str) -> Result<&'b Container<'a>, Fault> {
     there.iter().find(|container| container.name == name).ok_or_else(|| {
         let names = there.iter().map(|container| container.name).collect::<Vec<_>>();
@@ -105,22 +104,19 @@ pub fn named<'a, 'b>(found: &Found<'_>, there: &'b [Container<'a>], name: &str) 
     })
 }
 
-/// A field that is looked for in earnest: what cannot be read exactly is refused.
+/// Strict field lookup: fails on merge keys, duplicate keys and aliases.
 pub fn field<'a>(node: &'a Node, name: &str) -> Result<Option<&'a Node>, Fault> {
     if let Some(merge) = node.entries().iter().find(|entry| entry.name() == "<<") {
-        return Err(Fault::at(
-            merge.key.place,
-            "a merge key (<<) stands here: write the fields out to have them changed",
-        ));
+        return Err(Fault::at(merge.key.place, "cannot edit through a merge key (<<); replace it with its fields"));
     }
     let mut same = node.entries().iter().filter(|entry| entry.name() == name);
     let first = same.next();
     if let Some(second) = same.next() {
-        return Err(Fault::at(second.key.place, format!("field {} is there twice", quote(name))));
+        return Err(Fault::at(second.key.place, format!("duplicate field {}", quote(name))));
     }
     match first.map(|entry| &entry.value) {
         Some(value) if value.value == Value::Alias => {
-            Err(Fault::at(value.place, "an alias stands here: write the values out to have them changed"))
+            Err(Fault::at(value.place, "cannot edit a YAML alias; replace it with its values"))
         }
         value => Ok(value),
     }

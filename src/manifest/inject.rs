@@ -1,6 +1,6 @@
-//! Recommendations written into the manifests that they are for.
+//! Injection of recommendations into manifests.
 //!
-//! Idempotent: what has the values already, however they are spelled, is not touched. Other kinds pass through.
+//! Idempotent: equal quantities are left as written. Other kinds pass through.
 
 use super::edit::{self, Edit, Writer};
 use super::find::{Container, Found, containers, is_resource_list, named, workloads};
@@ -11,29 +11,29 @@ use crate::core::resources::{ContainerResources, Key, Resources};
 use crate::core::workload::WorkloadRef;
 use crate::source::complaint::{Fault, quote};
 
-/// A recommendation that is to be written into manifests.
+/// A recommendation to inject.
 #[derive(Clone, Copy, Debug)]
 pub struct Wish<'a> {
     pub recommendation: &'a Recommendation,
-    /// Nobody said which namespace is meant: the name decides.
+    /// No namespace was specified, so workloads match by name.
     pub any_namespace: bool,
-    /// A tool made it: what of it fits the manifest is written.
+    /// Set for a recommender's output, of which only the applicable values are written.
     pub advice: Option<&'a Advice>,
 }
 
-/// The text with the values in it.
+/// The result of an injection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Injected {
     pub text: String,
     pub changes: Vec<Change>,
-    /// For each wish, whether a manifest of its workload was there.
+    /// For each recommendation, whether its workload was found.
     pub found: Vec<bool>,
     pub left_out: Vec<LeftOut>,
-    /// Containers that have their values now.
+    /// The number of containers that now have their values.
     pub taken: usize,
 }
 
-/// A container that does not get its values. It stops nobody else.
+/// A skipped container. The others are still updated.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeftOut {
     pub workload: String,
@@ -41,7 +41,7 @@ pub struct LeftOut {
     pub why: Fault,
 }
 
-/// What was changed of one container.
+/// The change to one container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     /// `deployment/web`.
@@ -73,27 +73,28 @@ pub fn workload_refs(text: &str, namespace: &str) -> Result<Vec<WorkloadRef>, Fa
     Ok(parse(text)?.iter().flat_map(workloads).map(reference).collect())
 }
 
-/// Whether the text is what a KRM function is given.
+/// Whether the text is the input of a KRM function.
 pub fn is_function_input(text: &str) -> bool {
     parse(text).is_ok_and(|documents| documents.first().is_some_and(|document| is_resource_list(&document.root)))
 }
 
-/// Writes every wish into the manifests of its workload.
-pub fn inject(text: &str, wishes: &[Wish<'_>]) -> Result<Injected, Fault> {
+/// Writes each recommendation into the manifests of its workload.
+pub fn inject(text: &str, injections: &[Wish<'_>]) -> Result<Injected, Fault> {
     let documents = parse(text)?;
-    let mut found = vec![false; wishes.len()];
+    let mut found = vec![false; injections.len()];
     let mut made = Made::default();
     for document in &documents {
         let writer = Writer { text, document };
         for workload in workloads(document) {
-            let meant = |wish: &Wish<'_>| workload.is(&wish.recommendation.workload, wish.any_namespace);
-            let mut meant = wishes.iter().enumerate().filter(|(_, wish)| meant(wish));
-            let Some((index, wish)) = meant.next() else { continue };
-            if let Some((_, other)) = meant.next() {
-                return Err(two_namespaces(&workload, wish, other));
+            let matching =
+                |injection: &Wish<'_>| workload.is(&injection.recommendation.workload, injection.any_namespace);
+            let mut matching = injections.iter().enumerate().filter(|(_, injection)| matching(injection));
+            let Some((index, injection)) = matching.next() else { continue };
+            if let Some((_, other)) = matching.next() {
+                return Err(two_namespaces(&workload, injection, other));
             }
             found[index] = true;
-            write(&writer, &workload, wish, &mut made)?;
+            write(&writer, &workload, injection, &mut made)?;
         }
     }
     let Made { edits, changes, left_out, taken } = made;
@@ -108,18 +109,18 @@ struct Made {
     taken: usize,
 }
 
-fn write(writer: &Writer<'_>, workload: &Found<'_>, wish: &Wish<'_>, made: &mut Made) -> Result<(), Fault> {
-    let there = containers(workload)?;
+fn write(writer: &Writer<'_>, workload: &Found<'_>, injection: &Wish<'_>, made: &mut Made) -> Result<(), Fault> {
+    let present = containers(workload)?;
     let reference = format!("{}/{}", workload.kind.singular(), workload.name);
     let left_out = |container: &str, why| LeftOut { workload: reference.clone(), container: container.to_owned(), why };
-    let fitted = fitted(&there, wish);
-    for gone in wish.recommendation.containers().keys().filter(|name| !fitted.contains_key(*name)) {
+    let fitted = fitted(&present, injection);
+    for gone in injection.recommendation.containers().keys().filter(|name| !fitted.contains_key(*name)) {
         let why = Fault::at(workload.node.place, "the manifest has no such container");
         made.left_out.push(left_out(gone, why));
     }
     for (name, wanted) in &fitted {
-        // A person who names a container means one of the manifest.
-        let container = named(workload, &there, name)?;
+        // A container that the user named must exist.
+        let container = named(workload, &present, name)?;
         match write_one(writer, workload, container, wanted) {
             Ok((before, changed, edits)) => {
                 made.taken += 1;
@@ -135,7 +136,7 @@ fn write(writer: &Writer<'_>, workload: &Found<'_>, wish: &Wish<'_>, made: &mut 
     Ok(())
 }
 
-/// What the container has, what changes, and the edits for it.
+/// The current resources, the changed values and the edits.
 fn write_one(
     writer: &Writer<'_>,
     workload: &Found<'_>,
@@ -148,7 +149,7 @@ fn write_one(
     Ok((before, changed, edits))
 }
 
-/// The edits that give a container of a manifest or of a patch other values.
+/// The edits for one container. Fails if an alias refers to one of its parents.
 fn edits(
     writer: &Writer<'_>,
     workload: &Found<'_>,
@@ -165,29 +166,29 @@ fn edits(
     writer.edits(container.node, changed)
 }
 
-/// The values for the containers of the manifest.
-fn fitted(there: &[Container<'_>], wish: &Wish<'_>) -> ContainerResources {
-    let wanted = wish.recommendation.containers();
-    let Some(advice) = wish.advice else { return wanted.clone() };
-    // One that cannot be read exactly is refused when it is its turn.
+/// The recommended values that apply to these containers.
+fn fitted(present: &[Container<'_>], injection: &Wish<'_>) -> ContainerResources {
+    let wanted = injection.recommendation.containers();
+    let Some(advice) = injection.advice else { return wanted.clone() };
+    // An unreadable container is reported later, when it is edited.
     let has = |container: &Container<'_>| (container.name.to_owned(), edit::read(container.node).unwrap_or_default());
-    advice.fit(wanted, &there.iter().map(has).collect())
+    advice.fit(wanted, &present.iter().map(has).collect())
 }
 
-/// A tool's advice as a recommendation for the workload of a manifest; `None` when that is not in the text.
-pub fn fit(text: &str, wish: &Wish<'_>) -> Result<Option<Recommendation>, Fault> {
-    let workload = &wish.recommendation.workload;
+/// A recommender's output restricted to what applies to the manifest; `None` if the workload is not in the text.
+pub fn fit(text: &str, injection: &Wish<'_>) -> Result<Option<Recommendation>, Fault> {
+    let workload = &injection.recommendation.workload;
     for document in parse(text)? {
         let mut found = workloads(&document).into_iter();
-        let Some(found) = found.find(|found| found.is(workload, wish.any_namespace)) else { continue };
-        let fitted = fitted(&containers(&found)?, wish);
+        let Some(found) = found.find(|found| found.is(workload, injection.any_namespace)) else { continue };
+        let fitted = fitted(&containers(&found)?, injection);
         let made = Recommendation::new(workload.clone(), fitted);
         return made.map(Some).map_err(|error| Fault::at(found.node.place, error.to_string()));
     }
     Ok(None)
 }
 
-/// What the container has, if it may have the wanted values beside the rest of it.
+/// The container's current resources. Fails if `wanted` would put a request above its limit.
 pub(super) fn fitting(container: &Container<'_>, wanted: &Resources) -> Result<Resources, Fault> {
     let before = edit::read(container.node)?;
     match above_limit(container.name, &before, wanted) {
@@ -196,7 +197,7 @@ pub(super) fn fitting(container: &Container<'_>, wanted: &Resources) -> Result<R
     }
 }
 
-/// What is wrong when a container that has these values gets the wanted ones.
+/// The error message if applying `wanted` would put a request above its limit.
 pub fn above_limit(container: &str, before: &Resources, wanted: &Resources) -> Option<String> {
     let after = before.overlaid(wanted);
     let (request, limit) = after.request_above_limit()?;
@@ -208,14 +209,14 @@ pub fn above_limit(container: &str, before: &Resources, wanted: &Resources) -> O
 fn two_namespaces(workload: &Found<'_>, one: &Wish<'_>, other: &Wish<'_>) -> Fault {
     let (one, other) = (&one.recommendation.workload.namespace, &other.recommendation.workload.namespace);
     let text = format!(
-        "{} {} names no namespace, and there are recommendations for it in {one} and in {other}",
+        "{} {} has no namespace, and recommendations exist for both {one} and {other}",
         workload.kind,
         quote(workload.name)
     );
     Fault::at(workload.node.place, text)
 }
 
-/// The text with the edits made. Those that begin at the same place keep their order.
+/// Applies edits. Those at the same offset keep their order.
 pub(super) fn apply(text: &str, mut edits: Vec<Edit>) -> String {
     edits.sort_by_key(|edit| edit.bytes.start);
     let mut out = String::with_capacity(text.len() + edits.iter().map(|edit| edit.text.len()).sum::<usize>());

@@ -1,4 +1,4 @@
-//! What `inject` makes of manifests: the whole text before and after.
+//! Injection into manifests, compared as whole texts.
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
@@ -13,7 +13,7 @@ fn recommendation(values: &[&str]) -> Recommendation {
     Recommendation::new(web, set::parse_all(&values).unwrap()).unwrap()
 }
 
-/// The text after it, or the complaint.
+/// The resulting text, or the error.
 fn injected(text: &str, values: &[&str]) -> String {
     let recommendation = recommendation(values);
     let wishes = [Wish { recommendation: &recommendation, any_namespace: true, advice: None }];
@@ -26,7 +26,7 @@ fn injected(text: &str, values: &[&str]) -> String {
     }
 }
 
-/// A Deployment in block style with this as the entries of its one container besides the name.
+/// A block-style Deployment whose only container has a name and these fields.
 fn deployment(entries: &str) -> String {
     let entries = entries.lines().fold(String::new(), |text, line| text + "        " + line + "\n");
     format!(
@@ -35,7 +35,7 @@ fn deployment(entries: &str) -> String {
     )
 }
 
-/// What comes out for the container, without what is around it.
+/// The resulting fields of the container.
 fn block(entries: &str, values: &[&str]) -> String {
     let out = injected(&deployment(entries), values);
     let Some((_, container)) = out.split_once("- name: app\n") else { return out };
@@ -43,7 +43,7 @@ fn block(entries: &str, values: &[&str]) -> String {
 }
 
 #[test]
-fn a_value_changes_in_its_place() {
+fn a_value_is_replaced_in_place() {
     let entries = "image: web:1   # pinned\nresources:\n  requests:\n    cpu: 100m   # measured in June\n    memory: \"64Mi\"\n  limits: {memory: 128Mi}  # hard";
     assert_snapshot!(block(entries, &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"]), @r#"
     image: web:1   # pinned
@@ -56,7 +56,7 @@ fn a_value_changes_in_its_place() {
 }
 
 #[test]
-fn what_is_missing_is_added_where_it_belongs() {
+fn missing_fields_are_inserted() {
     let all = &["app=requests.cpu=250m,requests.memory=96Mi,limits.memory=256Mi"];
     assert_snapshot!(block("image: web:1 # pinned\nports: []", all), @r"
     image: web:1 # pinned
@@ -130,7 +130,7 @@ fn json_stays_json() {
 }
 
 #[test]
-fn only_the_workload_that_is_meant() {
+fn only_the_matching_workload_changes() {
     let other = deployment("image: x").replace("name: web", "name: web-api");
     let text = format!(
         "# head\n---\n{other}---\nkind: Secret\ndata: &x {{a: !!binary aGk=}}\nb: *x\n---\n{}",
@@ -170,7 +170,7 @@ fn advice_is_fitted_to_the_manifest() {
 }
 
 #[test]
-fn refused_with_the_place() {
+fn errors_have_a_position() {
     assert_snapshot!(injected(&deployment("image: x"), &["apn=requests.cpu=1"]), @r#"
     in:1:1: Deployment "web" has no container "apn"; did you mean "app"?
       |
@@ -184,13 +184,13 @@ fn refused_with_the_place() {
       |         ^
     "#);
     assert_snapshot!(injected(&deployment("x: &r {requests: {cpu: 1}}\nresources: *r"), &["app=requests.cpu=250m"]), @r"
-    in:11:20: an alias stands here: write the values out to have them changed
+    in:11:20: cannot edit a YAML alias; replace it with its values
        |
     11 |         resources: *r
        |                    ^^
     ");
     assert_snapshot!(injected(&deployment("resources: &r {requests: {cpu: 1}}\nx: *r"), &["app=requests.cpu=250m"]), @r"
-    in:10:23: something else refers to this by an alias: write the values out
+    in:10:23: a YAML alias refers to this node; replace the alias with its values
        |
     10 |         resources: &r {requests: {cpu: 1}}
        |                       ^
@@ -203,7 +203,7 @@ fn refused_with_the_place() {
     ");
     let merged = deployment("<<: *r").replace("metadata:", "x: &r {tty: true}\nmetadata:");
     assert_snapshot!(injected(&merged, &["app=requests.cpu=250m"]), @r#"
-    in:11:9: a merge key (<<) stands here: write the fields out to have them changed
+    in:11:9: cannot edit through a merge key (<<); replace it with its fields
        |
     11 |         <<: *r
        |         ^^
@@ -211,7 +211,7 @@ fn refused_with_the_place() {
 }
 
 #[test]
-fn one_container_that_cannot_take_its_value_stops_no_other() {
+fn a_skipped_container_does_not_block_the_others() {
     let text = deployment("image: x\n").replace("- name: app\n", "- &log {name: log, image: b}\n      - <<: *log\n        name: second\n      - {name: full, resources: {limits: {cpu: 300m}}}\n      - name: app\n");
     let recommendation =
         recommendation(&["app=requests.cpu=250m", "full=requests.cpu=1", "second=limits.cpu=1", "gone=limits.cpu=1"]);
@@ -223,12 +223,12 @@ fn one_container_that_cannot_take_its_value_stops_no_other() {
     assert_snapshot!(left_out.collect::<String>(), @r#"
     gone: the manifest has no such container
     full: container "full": requests.cpu would be 1 and limits.cpu 300m; recommend both
-    second: a merge key (<<) stands here: write the fields out to have them changed
+    second: cannot edit through a merge key (<<); replace it with its fields
     "#);
 }
 
 #[test]
-fn a_stream_of_json_stays_one() {
+fn a_json_stream_stays_json() {
     let one = |name: &str| {
         format!(
             r#"{{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {{"name": "{name}"}}, "spec": {{"template": {{"spec": {{"containers": [{{"name": "app", "resources": {{"requests": {{"cpu": 1}}}}}}]}}}}}}}}"#
@@ -238,7 +238,7 @@ fn a_stream_of_json_stays_one() {
     assert_eq!(out, format!("{}\n{}", one("api"), one("web").replace("\"cpu\": 1", "\"cpu\": \"250m\"")));
 }
 
-/// The entries of a container in many forms.
+/// Container fields in many YAML styles.
 fn any_entries() -> impl Strategy<Value = String> {
     let quantity = prop::sample::select(vec!["100m", "'0.25'", "\"250m\"", "1", "64Mi", "0.25 # why", "~", "", "&a 1"]);
     let amounts = (quantity.clone(), quantity, any::<[bool; 3]>()).prop_map(|(cpu, memory, [flow, a, b])| {
@@ -268,12 +268,12 @@ fn any_entries() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn twice_is_once_and_the_values_are_there(text in any_entries(), wanted in crate::core::testing::any_block()) {
+    fn injection_sets_the_values_and_is_idempotent(text in any_entries(), wanted in crate::core::testing::any_block()) {
         prop_assume!(!wanted.is_empty() && wanted.request_above_limit().is_none());
         let web = recommendation(&["app=requests.cpu=1"]).workload;
         let recommendation = Recommendation::new(web, [("app".to_owned(), wanted)].into()).unwrap();
         let wishes = [Wish { recommendation: &recommendation, any_namespace: true, advice: None }];
-        // Against a limit of the manifest it is refused, which is another test's subject.
+        // A request above the manifest's limit is refused; another test covers that.
         let Some(once) = inject(&text, &wishes).ok().filter(|once| once.taken > 0) else { return Ok(()) };
         let documents = parse(&once.text).unwrap();
         let found = workloads(&documents[0]);
@@ -288,7 +288,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_answered_and_passes_through(text in "(apiVersion: apps/v1\nkind: Deployment\nmetadata: |name: web|spec: |containers: |[a-c:\\[\\]{},&*!|>'\"?#%@<~ \t\n0-9.-]){0,60}") {
+    fn arbitrary_text_never_panics(text in "(apiVersion: apps/v1\nkind: Deployment\nmetadata: |name: web|spec: |containers: |[a-c:\\[\\]{},&*!|>'\"?#%@<~ \t\n0-9.-]){0,60}") {
         let recommendation = recommendation(&["app=requests.cpu=1"]);
         if let Ok(injected) = inject(&text, &[Wish { recommendation: &recommendation, any_namespace: true, advice: None }]) {
             prop_assert!(!injected.changes.is_empty() || injected.text == text);

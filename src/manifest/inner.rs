@@ -1,24 +1,24 @@
-//! A text inside of a text: an inline patch in a kustomization, which is indented there.
+//! YAML embedded in a block scalar, such as an inline patch in a kustomization.
 
 use super::edit::Edit;
 use super::tree::{Node, Quotes, Value};
 
-/// The lines of a block (`|`) without their indentation.
+/// The lines of a block scalar without their indentation.
 pub struct Inner {
     pub text: String,
-    /// For each line the byte that it begins at, inside and outside.
+    /// The start offset of each line, in the inner and the outer text.
     lines: Vec<(usize, usize)>,
     indent: usize,
 }
 
 impl Inner {
-    /// `None` for what is written in quotes or on one line.
+    /// `None` unless the node is a block scalar.
     pub fn of(text: &str, node: &Node) -> Option<Self> {
         let Value::Scalar { style: Quotes::Block, .. } = node.value else { return None };
         let indent = node.place.column - 1;
         let (mut inner, mut lines, mut at) = (String::new(), Vec::new(), node.bytes.start);
         for line in text.get(node.bytes.clone())?.split_inclusive('\n') {
-            // The first one begins behind its indentation.
+            // The node starts after the indentation of the first line.
             let blanks = if lines.is_empty() { 0 } else { line.len() - line.trim_start_matches(' ').len() };
             let cut = blanks.min(indent);
             lines.push((inner.len(), at + cut));
@@ -28,7 +28,7 @@ impl Inner {
         Some(Self { text: inner, lines, indent })
     }
 
-    /// An edit of the inner text as one of the text around it.
+    /// Maps an edit of the inner text to the outer text.
     pub fn outward(&self, edit: &Edit) -> Edit {
         let out = |byte: usize| {
             let line = self.lines.partition_point(|(inside, _)| *inside <= byte).saturating_sub(1);

@@ -1,6 +1,6 @@
-//! Manifests as text: a recommendation written into them (`inject`), and written as a patch for them (`export`).
+//! Text edits of manifests and Helm values (`inject`, `path`), and patches for them (`export`).
 //!
-//! Pure: text and recommendations in, text out. What is not changed comes out byte for byte. Nothing here knows a cluster.
+//! Pure: text in, text out, with no cluster access. Unchanged text is preserved byte for byte.
 
 mod edit;
 pub mod export;

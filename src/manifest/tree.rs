@@ -1,8 +1,7 @@
-//! A text of YAML documents as a tree in which every part knows its bytes, so that a part can be replaced and the rest
-//! stays as it is.
+//! A YAML tree with byte ranges, so that one node can be replaced without touching the rest.
 //!
-//! Looser than the reader of recommendations (`source/document.rs`): a manifest may hold what is none of our business.
-//! Aliases are not followed and merge keys are only names; who needs what stands there has to refuse.
+//! More lenient than the recommendation parser (`source/document.rs`), because manifests contain unrelated fields.
+//! Aliases and merge keys are not resolved; callers that depend on them must fail.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,10 +11,10 @@ use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span, StructureSty
 use crate::source::complaint::{Fault, Place, clean};
 use crate::source::text::{Document as Piece, documents};
 
-/// Deeper than the schemas of any custom resource; keeps recursion over the tree shallow.
+/// Deeper than any CRD schema; bounds the recursion.
 const MAX_DEPTH: usize = 200;
 
-/// A document and the anchors that something in it refers to.
+/// A document and the anchors that its aliases refer to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Document {
     pub root: Node,
@@ -25,9 +24,9 @@ pub struct Document {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Node {
     pub place: Place,
-    /// The bytes of a scalar or of a collection in flow style; of a block collection only the beginning is exact.
+    /// Exact for scalars and flow collections. For a block collection, only the start is exact.
     pub bytes: Range<usize>,
-    /// Zero: none.
+    /// Zero if the node has no anchor.
     pub anchor: usize,
     pub value: Value,
 }
@@ -41,7 +40,7 @@ pub enum Value {
     Alias,
 }
 
-/// How a scalar is written.
+/// The style of a scalar.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Quotes {
     None,
@@ -53,7 +52,7 @@ pub enum Quotes {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// A scalar wherever we look.
+    /// A scalar in every map that kapr reads.
     pub key: Node,
     pub value: Node,
 }
@@ -72,7 +71,7 @@ impl Node {
         }
     }
 
-    /// The value of a field; `None` for everything that is no mapping too.
+    /// The value of a field; `None` if it is missing or the node is not a map.
     pub fn get(&self, name: &str) -> Option<&Self> {
         self.entry(name).map(|entry| &entry.value)
     }
@@ -99,7 +98,7 @@ impl Node {
         matches!(&self.value, Value::Map { entries, .. } if entries.is_empty())
     }
 
-    /// The byte after the last character that is written of it; `None` where nothing is, as after `key:`.
+    /// The offset after the node's last character; `None` for an empty value, as in `key:`.
     pub fn end(&self) -> Option<usize> {
         match &self.value {
             Value::Null if self.bytes.is_empty() => None,
@@ -114,7 +113,7 @@ impl Node {
     }
 }
 
-/// The documents of a text that are not empty.
+/// The non-empty documents of a text.
 pub fn parse(text: &str) -> Result<Vec<Document>, Fault> {
     let mut all = Vec::new();
     for piece in documents(text) {
@@ -134,17 +133,17 @@ pub fn parse(text: &str) -> Result<Vec<Document>, Fault> {
 
 #[derive(Default)]
 struct Builder {
-    /// The byte that the document begins at.
+    /// The offset of the document in the text.
     start: usize,
     root: Option<Node>,
-    /// Collections that are not closed yet.
+    /// The stack of open collections.
     open: Vec<Open>,
     referred: BTreeSet<usize>,
 }
 
 struct Open {
     node: Node,
-    /// A key that waits for its value.
+    /// A key whose value has not been parsed yet.
     key: Option<Node>,
 }
 
@@ -181,7 +180,7 @@ impl Builder {
                 self.referred.insert(anchor);
                 self.add(node(0, Value::Alias));
             }
-            // The ends of the stream, and events of options that are not set.
+            // Stream and document boundaries, and events of unused parser options.
             _ => {}
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! What a commit of proven values says: what changes, and what proved it.
+//! The commit message for validated values: the change and its evidence.
 
 use jiff::Timestamp;
 
@@ -8,7 +8,7 @@ use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::journal::{Record, StepRecord, Validated};
 use crate::core::workload::WorkloadRef;
 
-/// Columns of a subject that every list of commits shows whole.
+/// The conventional width of a commit message.
 const COLUMNS: usize = 72;
 
 /// The evidence for new values of a workload.
@@ -19,7 +19,7 @@ pub struct Proof {
     pub revision: String,
     pub by: String,
     pub at: Timestamp,
-    /// A line for each step, and for what was measured in it.
+    /// One line per step and per evaluator.
     steps: Vec<String>,
     checks: Checks,
 }
@@ -42,7 +42,6 @@ impl Proof {
         }
     }
 
-    /// One line that names the workload.
     pub fn subject(&self) -> String {
         let short = format!("Set resources of {}", self.workload);
         let whole = format!("{short} in {}", self.workload.namespace);
@@ -73,7 +72,7 @@ fn step_lines(share: &str, step: &StepRecord) -> Vec<String> {
     let passed = step.passed.map(|at| format!(", passed after {}", text::age_at(step.started, at)));
     let mut lines = vec![format!("- {share}{}{}", text::plural(step.pods, "pod"), passed.unwrap_or_default())];
     for (at, look) in step.looks.iter().enumerate() {
-        // The last word of each evaluator counts.
+        // Show only the last measurement of each evaluator.
         if step.looks[at + 1..].iter().all(|later| later.evaluator != look.evaluator) {
             let name = text::clean(&look.evaluator);
             lines.push(format!("  {name} {}; {}", look_line::verdict(look), look_line::values(look)));
@@ -89,9 +88,9 @@ mod tests {
     use crate::render::pictures::{self, Scribe};
 
     #[test]
-    fn a_message_has_the_change_and_its_proof() {
+    fn a_message_has_the_change_and_its_evidence() {
         let (mut scribe, pods) = (Scribe::new(), pictures::pods(11));
-        scribe.start('3', pictures::TWO, 11, Some("nobody's business outside of the cluster"));
+        scribe.start('3', pictures::TWO, 11, Some("an internal note"));
         for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
             scribe.step(step, &pods[from..to], to);
         }
@@ -119,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_fits_into_a_list() {
+    fn a_subject_fits_in_72_columns() {
         let (mut scribe, pods) = (Scribe::new(), pictures::pods(1));
         scribe.start('3', pictures::TWO, 1, None);
         scribe.step(0, &pods, 1);

@@ -1,5 +1,4 @@
-//! The `git` program. Who commits, what is signed and which hooks run is its business, and so are the words of a refusal.
-//! May not: know what a manifest is.
+//! A wrapper around the `git` program, which decides the author, signing and hooks. Knows nothing about manifests.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,11 +14,11 @@ pub struct Git {
     pub root: PathBuf,
 }
 
-/// A file that a commit changes or makes.
+/// A file that a commit modifies or creates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Write<'a> {
     pub file: &'a str,
-    /// What stands there now; `None`: there is no such file.
+    /// The expected current contents; `None` for a new file.
     pub before: Option<&'a str>,
     pub after: &'a str,
 }
@@ -28,73 +27,73 @@ pub struct Write<'a> {
 pub enum GitError {
     #[error("cannot run git: {0}")]
     NoGit(io::Error),
-    /// `words`: git's own, or those of a hook.
-    #[error("git {what} was refused")]
-    Refused { what: &'static str, words: String },
+    /// `output`: the output of git or a hook.
+    #[error("git {subcommand} failed")]
+    Refused { subcommand: &'static str, output: String },
     #[error("cannot write {file}: {error}")]
     File { file: String, error: io::Error },
-    #[error("{file} was changed by somebody else just now")]
+    #[error("{file} was modified after the edit was planned")]
     Changed { file: String },
 }
 
 impl Git {
-    /// The work tree that a folder belongs to.
+    /// Opens the work tree that contains a directory.
     pub async fn open(folder: &Path) -> Result<Self, GitError> {
         let here = Self { root: folder.to_owned() };
-        let root = here.ask("rev-parse", &["--show-toplevel"]).await?;
+        let root = here.query("rev-parse", &["--show-toplevel"]).await?;
         Ok(Self { root: root.trim_end_matches(['\r', '\n']).into() })
     }
 
-    /// The files that git knows, by their paths from the root.
+    /// The tracked files, relative to the root.
     pub async fn files(&self) -> Result<BTreeSet<String>, GitError> {
-        Ok(names(&self.ask("ls-files", &["-z"]).await?).map(str::to_owned).collect())
+        Ok(names(&self.query("ls-files", &["-z"]).await?).map(str::to_owned).collect())
     }
 
-    /// The branch; `None` where HEAD is a commit.
+    /// The current branch; `None` for a detached HEAD.
     pub async fn branch(&self) -> Option<String> {
-        let name = self.ask("symbolic-ref", &["--quiet", "--short", "HEAD"]).await.ok()?;
+        let name = self.query("symbolic-ref", &["--quiet", "--short", "HEAD"]).await.ok()?;
         Some(name.trim().to_owned())
     }
 
     /// The default branch of `origin`, if the clone knows it.
     pub async fn default_branch(&self) -> Option<String> {
-        let name = self.ask("symbolic-ref", &["--quiet", "--short", "refs/remotes/origin/HEAD"]).await.ok()?;
+        let name = self.query("symbolic-ref", &["--quiet", "--short", "refs/remotes/origin/HEAD"]).await.ok()?;
         Some(name.trim().strip_prefix("origin/")?.to_owned())
     }
 
     /// The URLs of the remotes. They may contain credentials.
     pub async fn remotes(&self) -> Vec<String> {
-        let listed = self.ask("config", &["--get-regexp", r"^remote\..*\.url$"]).await.unwrap_or_default();
+        let listed = self.query("config", &["--get-regexp", r"^remote\..*\.url$"]).await.unwrap_or_default();
         listed.lines().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
     }
 
     /// The files among `files` that are modified or untracked.
     pub async fn dirty(&self, files: &BTreeSet<&str>) -> Result<Vec<String>, GitError> {
         let options = ["--porcelain", "-z", "--no-renames", "--untracked-files=all"];
-        // Two letters say how, then comes the name.
+        // Each entry is a two-letter status, a space and the name.
         let changed = self.run("status", &options, files.iter().copied(), "").await?;
         Ok(names(&changed).filter_map(|line| line.get(3..)).map(str::to_owned).collect())
     }
 
-    /// The text of a file in the work tree; `None` where there is none, or no text, or a link to another file.
+    /// The contents of a file; `None` if it is missing, a symbolic link or not UTF-8.
     pub fn read(&self, file: &str) -> Option<String> {
         let path = self.root.join(file);
         let is_file = std::fs::symlink_metadata(&path).is_ok_and(|found| found.is_file());
         is_file.then(|| std::fs::read_to_string(&path).ok()).flatten()
     }
 
-    /// Commits these files and nothing else, and says which commit it is. Where git refuses, they are as they were.
+    /// Commits only these files and returns the commit ID. Restores them on failure.
     pub async fn commit(&self, writes: &[Write<'_>], message: &str) -> Result<String, GitError> {
         let mut written = 0;
         let done = self.try_commit(writes, message, &mut written).await;
         if done.is_err() {
-            self.take_back(&writes[..written]).await;
+            self.restore(&writes[..written]).await;
         }
         done?;
-        Ok(self.ask("rev-parse", &["HEAD"]).await?.trim().to_owned())
+        Ok(self.query("rev-parse", &["HEAD"]).await?.trim().to_owned())
     }
 
-    /// `written`: so many files were opened for writing.
+    /// `written` counts the files that were opened for writing.
     async fn try_commit(&self, writes: &[Write<'_>], message: &str, written: &mut usize) -> Result<(), GitError> {
         for write in writes {
             let failed = |error| GitError::File { file: write.file.to_owned(), error };
@@ -103,7 +102,7 @@ impl Git {
             }
             let path = self.root.join(write.file);
             let mut options = std::fs::OpenOptions::new();
-            // What git does not know may still be there, and somebody's.
+            // Never overwrite an untracked file.
             match write.before {
                 Some(_) => options.write(true).truncate(true),
                 None => options.write(true).create_new(true),
@@ -112,7 +111,7 @@ impl Git {
             *written += 1;
             io::Write::write_all(&mut opened, write.after.as_bytes()).map_err(failed)?;
         }
-        let new = new(writes);
+        let new = new_files(writes);
         if !new.is_empty() {
             self.run("add", &["--intent-to-add"], new.into_iter(), "").await?;
         }
@@ -121,8 +120,8 @@ impl Git {
         Ok(())
     }
 
-    async fn take_back(&self, writes: &[Write<'_>]) {
-        let new = new(writes);
+    async fn restore(&self, writes: &[Write<'_>]) {
+        let new = new_files(writes);
         if !new.is_empty() {
             let options = ["--cached", "--force", "--quiet", "--ignore-unmatch"];
             let _ = self.run("rm", &options, new.into_iter(), "").await;
@@ -136,31 +135,31 @@ impl Git {
         }
     }
 
-    async fn ask(&self, what: &'static str, options: &[&str]) -> Result<String, GitError> {
-        self.run(what, options, std::iter::empty(), "").await
+    async fn query(&self, subcommand: &'static str, options: &[&str]) -> Result<String, GitError> {
+        self.run(subcommand, options, std::iter::empty(), "").await
     }
 
     async fn run(
         &self,
-        what: &'static str,
+        subcommand: &'static str,
         options: &[&str],
         files: impl Iterator<Item = &str>,
         input: &str,
     ) -> Result<String, GitError> {
         let mut command = Command::new("git");
-        command.arg("-C").arg(&self.root).arg(what).args(options);
-        // A name with a star in it is a name. Said here and not in the environment, which the hooks get too.
+        command.arg("-C").arg(&self.root).arg(subcommand).args(options);
+        // Literal pathspecs are set per argument, because hooks would inherit an environment variable.
         let files = files.map(|file| format!(":(literal){file}")).collect::<Vec<_>>();
         if !files.is_empty() {
             command.arg("--").args(files);
         }
-        if what == "status" {
+        if subcommand == "status" {
             command.env("GIT_OPTIONAL_LOCKS", "0");
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(GitError::NoGit)?;
         if let Some(mut stdin) = child.stdin.take() {
-            // Who does not read it has refused already.
+            // A write error means that git has already exited, which its status reports.
             let _ = stdin.write_all(input.as_bytes()).await;
         }
         let ended = child.wait_with_output().await.map_err(GitError::NoGit)?;
@@ -168,13 +167,13 @@ impl Git {
         if ended.status.success() {
             return Ok(text(&ended.stdout));
         }
-        // A hook may say why on either.
-        let words = text(&ended.stdout) + &text(&ended.stderr);
-        Err(GitError::Refused { what, words })
+        // Hooks write to either stream.
+        let output = text(&ended.stdout) + &text(&ended.stderr);
+        Err(GitError::Refused { subcommand, output })
     }
 }
 
-fn new<'a>(writes: &[Write<'a>]) -> Vec<&'a str> {
+fn new_files<'a>(writes: &[Write<'a>]) -> Vec<&'a str> {
     writes.iter().filter(|write| write.before.is_none()).map(|write| write.file).collect()
 }
 

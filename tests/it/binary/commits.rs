@@ -1,4 +1,4 @@
-//! Proven values on their way into real git repositories, from runs on the embedded cluster.
+//! `commit` against real git repositories, with runs on the sandbox.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::process::{Cluster, Desk, Ended};
 
 const WORKLOADS: usize = 20;
 
-/// Nobody's settings but these.
+/// Isolates git from the user's configuration.
 const GIT: [(&str, &str); 6] = [
     ("GIT_CONFIG_GLOBAL", "/dev/null"),
     ("GIT_CONFIG_SYSTEM", "/dev/null"),
@@ -64,7 +64,7 @@ impl Tree {
         self.git(&["rev-list", "--count", "HEAD"]).trim().parse().unwrap()
     }
 
-    /// What differs from the last commit.
+    /// Uncommitted changes, including ignored files.
     fn status(&self) -> String {
         self.git(&["status", "--porcelain", "--ignored"])
     }
@@ -84,7 +84,7 @@ fn manifest(name: &str) -> String {
     )
 }
 
-/// The documents of a text, and the CPU that their first containers ask for, which is taken out of them.
+/// The documents of a text with the first container's CPU request removed, and those requests.
 fn documents(text: &str) -> (Vec<Value>, Vec<Value>) {
     let mut all = serde_saphyr::from_multiple::<Value>(text).unwrap();
     let cpu = all
@@ -94,8 +94,8 @@ fn documents(text: &str) -> (Vec<Value>, Vec<Value>) {
     (all, cpu)
 }
 
-/// Has every deployment at 150m of CPU, proven.
-async fn proven(desk: &Desk, names: &[String]) -> Cluster {
+/// Validates 150m of CPU for every deployment.
+async fn validated(desk: &Desk, names: &[String]) -> Cluster {
     let cluster = Cluster::start(desk).await;
     let manifests = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
     cluster.sandbox.apply_yaml(&manifests).await.unwrap();
@@ -122,7 +122,7 @@ async fn proven(desk: &Desk, names: &[String]) -> Cluster {
 async fn twenty_workloads_are_twenty_commits_that_revert_alone() {
     let desk = Desk::new();
     let names = (0..WORKLOADS).map(|n| format!("shop-{n}")).collect::<Vec<_>>();
-    let _cluster = proven(&desk, &names).await;
+    let _cluster = validated(&desk, &names).await;
     let single = names.iter().map(|name| (format!("apps/{name}.yaml"), manifest(name))).collect::<Vec<_>>();
     let single = single.iter().map(|(file, text)| (file.as_str(), text.as_str())).collect::<Vec<_>>();
     let stream = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
@@ -138,7 +138,7 @@ async fn twenty_workloads_are_twenty_commits_that_revert_alone() {
         assert_eq!((done.code, tree.commits(), tree.status()), (Some(0), 1 + WORKLOADS, String::new()), "{done:?}");
         let (new, cpu) = documents(&whole(&tree));
         assert_eq!((&new, cpu), (&old, vec![Value::from("150m"); WORKLOADS]));
-        // What was shown is what was done.
+        // The dry run showed exactly what was committed.
         tree.git(&["apply", "--reverse", "--check", desk.dir.path().join("diff").to_str().unwrap()]);
 
         let result = serde_json::from_str::<Value>(&done.stdout).unwrap();
@@ -160,14 +160,14 @@ async fn twenty_workloads_are_twenty_commits_that_revert_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_git_refuses_leaves_everything_as_it_was() {
+async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     let desk = Desk::new();
     let web = ["web".to_owned()];
-    let _cluster = proven(&desk, &web).await;
+    let _cluster = validated(&desk, &web).await;
     let old = manifest("web");
     let new = old.replace("cpu: 100m", "cpu: 150m");
 
-    // A hook that says no, after it has changed the file.
+    // A hook that modifies the file and then fails.
     let tree = Tree::new(&desk, "hook", &[("web.yaml", &old), ("other.yaml", "a: 1\n")]);
     tree.put(".git/hooks/pre-commit", "#!/bin/sh\necho spoilt >> web.yaml\necho 'no commits on a Friday'\nexit 1\n");
     make_executable(&tree.root.join(".git/hooks/pre-commit"));
@@ -176,9 +176,9 @@ async fn what_git_refuses_leaves_everything_as_it_was() {
     tree.put("notes.txt", "mine");
     let before = tree.status();
     commit(&desk, &tree.root, &["deploy/web", "--yes"])
-        .refused(7, &["git commit was refused", "\nno commits on a Friday\n"]);
+        .refused(7, &["git commit failed", "\nno commits on a Friday\n"]);
     assert_eq!((tree.text("web.yaml"), tree.status(), tree.commits()), (old.clone(), before.clone(), 1));
-    // A hook that agrees, and looks at what goes in: only the manifest does.
+    // A hook that passes only if nothing but the manifest is staged.
     tree.put(".git/hooks/pre-commit", "#!/bin/sh\ntest \"$(git diff --cached --name-only -- '*.yaml')\" = web.yaml\n");
     let done = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
     assert_eq!((done.code, tree.text("web.yaml"), tree.status()), (Some(0), new.clone(), before), "{done:?}");
@@ -189,7 +189,7 @@ async fn what_git_refuses_leaves_everything_as_it_was() {
         "{message}"
     );
 
-    // Changes of somebody else in the same file.
+    // Uncommitted changes in the same file.
     let tree = Tree::new(&desk, "dirty", &[("web.yaml", &old)]);
     tree.put("web.yaml", &format!("{old}# mine\n"));
     commit(&desk, &tree.root, &["deploy/web", "--yes"]).refused(7, &["web.yaml has uncommitted changes"]);
@@ -209,10 +209,10 @@ async fn what_git_refuses_leaves_everything_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn repositories_as_people_have_them() {
+async fn unusual_paths_submodules_and_new_files() {
     let desk = Desk::new();
     let web = ["web".to_owned()];
-    let _cluster = proven(&desk, &web).await;
+    let _cluster = validated(&desk, &web).await;
     let old = manifest("web").replace('\n', "\r\n");
     let path = "the apps/[web] *.yaml";
     let tree = Tree::new(&desk, "a b", &[(path, &old), (".gitignore", "built\n")]);
@@ -231,7 +231,7 @@ async fn repositories_as_people_have_them() {
     ), "{done:?}");
     assert_eq!(tree.text("built/web.yaml"), manifest("web"));
 
-    // A submodule is a repository of its own.
+    // A submodule is a separate repository.
     let outer = Tree::new(&desk, "outer", &[("a.txt", "a")]);
     outer.git(&[
         "-c",
@@ -245,7 +245,7 @@ async fn repositories_as_people_have_them() {
     outer.git(&["commit", "--quiet", "--message=inner"]);
     commit(&desk, &outer.root, &["deploy/web", "--yes"]).refused(7, &["no tracked file produces deployment/web"]);
 
-    // New files: a patch for an overlay, and what is remembered of a chart.
+    // New files: an overlay patch and `.kapr.yaml`.
     let files = [
         ("base/web.yaml", manifest("web").replace(", namespace: shop", "")),
         ("base/kustomization.yaml", "resources: [web.yaml]\n".to_owned()),
@@ -269,7 +269,7 @@ async fn repositories_as_people_have_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_branch_is_merged_through_adopt() {
     let desk = Desk::new();
-    let cluster = proven(&desk, &["web".to_owned()]).await;
+    let cluster = validated(&desk, &["web".to_owned()]).await;
     let patch = async |body: Value| {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         cluster.sandbox.request("PATCH", path, "application/json-patch+json", body.to_string().into()).await.unwrap();
@@ -303,7 +303,7 @@ async fn a_topic_branch_is_merged_through_adopt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_during_a_render_leaves_nothing_behind() {
     let desk = Desk::new();
-    let _cluster = proven(&desk, &["web".to_owned()]).await;
+    let _cluster = validated(&desk, &["web".to_owned()]).await;
     let tree =
         Tree::new(&desk, "tree", &[("web.yaml", &manifest("web")), ("kustomization.yaml", "resources: [web.yaml]\n")]);
     let [bin, scratch] = ["bin", "scratch"].map(|name| desk.dir.path().join(name));

@@ -1,4 +1,4 @@
-//! What `export` prints is taken by the real kubectl, `inject` by the real server, and a real `VerticalPodAutoscaler` is a
+//! `export` and `inject` output against the real kubectl and API server, and a real `VerticalPodAutoscaler` as a
 //! source.
 
 use std::process::Command;
@@ -10,7 +10,7 @@ use super::Version::{self, V1_37, V1_38};
 use super::manifest::{container, workload};
 use super::{Place, wait_for};
 
-/// Two containers and a sidecar: the changed ones are not the first of their lists.
+/// Two containers and a sidecar. The resized container is not the first.
 fn web() -> Value {
     let mut manifest = workload("Deployment", "web", 1, vec![container("log"), container("app")]);
     let mut proxy = container("proxy");
@@ -19,9 +19,9 @@ fn web() -> Value {
     manifest
 }
 
-/// The order of the containers is as before, and the changed ones have their values beside the ones that stay.
+/// Asserts that the container order and the other values are preserved.
 #[track_caller]
-fn has_the_values(what: &str, object: &str) {
+fn assert_values(what: &str, object: &str) {
     let object: Value = serde_json::from_str(object).unwrap_or_else(|error| panic!("{what}: {error}: {object}"));
     let spec = &object["spec"]["template"]["spec"];
     let blocks = |list: &str| {
@@ -38,7 +38,7 @@ fn has_the_values(what: &str, object: &str) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn what_is_exported_is_taken(#[values(V1_38)] version: Version) {
+fn kubectl_accepts_every_export_format(#[values(V1_38)] version: Version) {
     let place = Place::open(version, "export");
     place.start(&web(), 1);
     place.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--set=proxy=requests.memory=20Mi"]).expect(0);
@@ -54,27 +54,27 @@ fn what_is_exported_is_taken(#[values(V1_38)] version: Version) {
 
     let file = put("strategic", &export("strategic"));
     let patch = ["patch", "deploy/web", "--patch-file", &file];
-    has_the_values("strategic", &place.kubectl(&[&patch[..], &dry].concat()));
+    assert_values("strategic", &place.kubectl(&[&patch[..], &dry].concat()));
     let file = put("json6902", &export("json6902"));
     let patch = ["patch", "deploy/web", "--type", "json", "--patch-file", &file];
-    has_the_values("json6902", &place.kubectl(&[&patch[..], &dry].concat()));
+    assert_values("json6902", &place.kubectl(&[&patch[..], &dry].concat()));
     let file = put("ssa", &export("ssa"));
     let apply = ["apply", "--server-side", "--force-conflicts", "-f", &file];
-    has_the_values("ssa", &place.kubectl(&[&apply[..], &dry].concat()));
+    assert_values("ssa", &place.kubectl(&[&apply[..], &dry].concat()));
 
     put("all/web.json", &web().to_string());
     put("all/kapr/kustomization.yaml", &export("kustomize"));
     put("all/kustomization.yaml", "resources: [web.json]\ncomponents: [kapr]\n");
     let built = place.kubectl(&["kustomize", folder.path().join("all").to_str().unwrap()]);
-    has_the_values("kustomize", &place.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &built).unwrap());
+    assert_values("kustomize", &place.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &built).unwrap());
 
     let file = put("web.json", &web().to_string());
     let values = ["--set=app=requests.cpu=25m", "--set=proxy=requests.memory=20Mi"];
     let injected = place.kapr(&[&["inject", "deploy/web", "-f", &file], &values[..]].concat()).expect(0).stdout;
-    has_the_values("inject", &place.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &injected).unwrap());
+    assert_values("inject", &place.try_kubectl(&[&["apply", "-f", "-"], &dry[..]].concat(), &injected).unwrap());
 }
 
-/// The kind `VerticalPodAutoscaler`, from the folder of the clusters. It stays there.
+/// Installs the `VerticalPodAutoscaler` CRD and leaves it in the cluster.
 fn install_autoscalers(place: &Place) {
     let cluster =
         std::path::PathBuf::from(std::env::var_os("KAPR_KUBE_DIR").expect("set by tests/e2e.sh")).join("cluster");
@@ -84,7 +84,7 @@ fn install_autoscalers(place: &Place) {
     place.kubectl(&["wait", "--for=condition=Established", "crd/verticalpodautoscalers.autoscaling.k8s.io"]);
 }
 
-/// What a recommender writes.
+/// Writes the status as a recommender would.
 fn recommend(place: &Place, cpu: &str) {
     let status =
         json!({"recommendation": {"containerRecommendations": [{"containerName": "app", "target": {"cpu": cpu}}]}});
@@ -112,7 +112,7 @@ fn a_real_autoscaler_is_followed(#[values(V1_37)] version: Version) {
     place.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);
     place.apply(&autoscaler());
     recommend(&place, "25m");
-    // The pause is longer than the test may take: only the new recommendation ends it.
+    // The pause exceeds the test's timeout, so only the new recommendation can end it.
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=2m", "--follow", "--yes", "-o", "json"];
     let mut run = place.spawn(&[&["rollout", "--from", "vpa/web"], &flags[..]].concat());
     run.wait_at_target(0);
