@@ -15,11 +15,11 @@ use kapr::sandbox::Sandbox;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::laws::{Broken, Law, judge_end, patience};
-use crate::sky::Sky;
-use crate::stage::{self, Actor, Errand, NAMESPACE, WallClock, reference};
-use crate::witness::Witness;
-use crate::world::{self, OTHER, What, Which, World};
+use crate::invariants::{Broken, Law, judge_end, patience};
+use crate::faults::Sky;
+use crate::environment::{self, Actor, Errand, NAMESPACE, WallClock, reference};
+use crate::checker::Witness;
+use crate::scenario::{self, OTHER, What, Which, World};
 
 /// A run that is still not over so long after the last thing happened never ends.
 const LONGEST: Duration = Duration::from_mins(20);
@@ -70,7 +70,7 @@ struct Play {
     /// The command did not begin a run, and said why.
     refused: bool,
     /// Parts that have not happened yet, the next one last.
-    ahead: Vec<world::Part>,
+    ahead: Vec<scenario::Part>,
     wakes: Vec<(Instant, String)>,
     comes_at: Instant,
     last: Instant,
@@ -79,13 +79,13 @@ struct Play {
 impl Play {
     async fn begin(world: &World) -> Self {
         let clock = WallClock::new();
-        let sandbox = stage::build_empty(world).await;
+        let sandbox = environment::build_empty(world).await;
         let witness = Arc::new(Mutex::new(Witness::new(world)));
         let sees = witness.clone();
         sandbox.observe(Some(Arc::new(move |plural: &str, before: Option<&Value>, after: Option<&Value>| {
             sees.lock().unwrap().see(plural, before, after);
         })));
-        stage::fill(&sandbox, world).await;
+        environment::fill(&sandbox, world).await;
         let sky = Arc::new(Sky::new(world.seed, witness.clone()));
         let above = sky.clone();
         sandbox.intercept(Some(Arc::new(move |phase, seen| above.meets(phase, seen))));
@@ -303,10 +303,10 @@ impl Play {
                 self.clock.jump(seconds);
             }
             What::Comes(errand) => self.start(match errand {
-                world::Errand::Resume => Errand::Resume,
-                world::Errand::Supersede => Errand::Rollout(OTHER),
-                world::Errand::RollBack => Errand::RollBack,
-                world::Errand::Abort => Errand::Abort,
+                scenario::Errand::Resume => Errand::Resume,
+                scenario::Errand::Supersede => Errand::Rollout(OTHER),
+                scenario::Errand::RollBack => Errand::RollBack,
+                scenario::Errand::Abort => Errand::Abort,
             }),
             what => self.strike(what),
         }

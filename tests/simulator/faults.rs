@@ -8,8 +8,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::dice::Dice;
-use crate::witness::Witness;
-use crate::world::Weather;
+use crate::checker::Witness;
+use crate::scenario::Weather;
 
 /// A process dies at one of its writes.
 struct Doom {

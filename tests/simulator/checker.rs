@@ -13,8 +13,8 @@ use kapr::core::share::Share;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::laws::{Broken, Law, holds};
-use crate::world::World;
+use crate::invariants::{Broken, Law, holds};
+use crate::scenario::World;
 
 /// Who acts for the product, as `managedFields` names them.
 pub const ACTORS: &str = "actor-";
@@ -256,7 +256,7 @@ impl Witness {
 
     /// Whether what it asks for now and does not have restarts the container.
     fn restarts(&self, before: &Pod, after: &Pod) -> bool {
-        use crate::world::What;
+        use crate::scenario::What;
         ["cpu", "memory"].into_iter().any(|resource| {
             let of = |block: &Value| ["requests", "limits"].map(|section| block[section][resource].clone());
             of(&before.has) != of(&after.asks)
@@ -397,7 +397,7 @@ impl Witness {
             self.tell(format!("record: {kind}{cause}"));
         }
         if let Some(cause) = denied
-            && !crate::laws::explains(&self.world, cause["reason"].as_str().unwrap_or_default(), self.killed_after)
+            && !crate::invariants::explains(&self.world, cause["reason"].as_str().unwrap_or_default(), self.killed_after)
         {
             self.breaks(Law::Denial, cause.to_string());
         }

@@ -27,8 +27,8 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::witness::ACTORS;
-use crate::world::{BORN, Nature, What, World};
+use crate::checker::ACTORS;
+use crate::scenario::{BORN, Nature, What, World};
 
 pub const NAMESPACE: &str = "shop";
 pub const START: &str = "2026-12-01T08:00:00Z";

@@ -5,21 +5,21 @@
 #[path = "../it/dice.rs"]
 mod dice;
 #[cfg(test)]
-mod laws;
+mod invariants;
 #[cfg(test)]
-mod play;
+mod simulation;
 #[cfg(test)]
 mod shrink;
 #[cfg(test)]
-mod sky;
+mod faults;
 #[cfg(test)]
-mod stage;
+mod environment;
 #[cfg(test)]
-mod trial;
+mod verdict;
 #[cfg(test)]
-mod witness;
+mod checker;
 #[cfg(test)]
-mod world;
+mod scenario;
 
 #[cfg(test)]
 mod tests {
@@ -27,13 +27,13 @@ mod tests {
     use std::sync::Mutex;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use crate::laws::Law;
+    use crate::invariants::Law;
     use crate::shrink::{shrink, tell};
-    use crate::trial::trial;
-    use crate::world::World;
+    use crate::verdict::trial;
+    use crate::scenario::World;
 
     const WORLDS: u64 = 500;
-    const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/worlds/kept");
+    const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/regressions");
 
     fn setting(name: &str) -> Option<u64> {
         std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
@@ -88,7 +88,7 @@ mod tests {
         {
             let small = shrink(&World::of(*seed), *law);
             println!("\n{}", tell(&small, &trial(&small), *law));
-            println!("to keep it as a test, write this to tests/worlds/kept/NAME.json:");
+            println!("to keep it as a test, write this to tests/simulator/regressions/NAME.json:");
             println!("{}", serde_json::to_string(&small).unwrap());
         }
         println!("{count} worlds from seed {first} on in {:.1?}, laws broken in {broken}", begun.elapsed());

@@ -4,9 +4,9 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use crate::laws::{Broken, Law};
-use crate::play::{Outcome, play};
-use crate::world::World;
+use crate::invariants::{Broken, Law};
+use crate::simulation::{Outcome, play};
+use crate::scenario::World;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Trial {

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::laws::Law;
-use crate::trial::{Trial, trial};
-use crate::world::World;
+use crate::invariants::Law;
+use crate::verdict::{Trial, trial};
+use crate::scenario::World;
 
 /// Leaves out one part after the other while the same law is still broken.
 pub fn shrink(world: &World, law: Law) -> World {

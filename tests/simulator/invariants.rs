@@ -8,8 +8,8 @@ use kapr::core::rollout::outcome::{Conclusion, Ending, PodResult, RunResult};
 use kapr::core::share::Share;
 use serde_json::Value;
 
-use crate::witness::{Pod, Run, Witness, difference};
-use crate::world::{Nature, Weather, What, World};
+use crate::checker::{Pod, Run, Witness, difference};
+use crate::scenario::{Nature, Weather, What, World};
 
 /// What somebody else did so shortly before the end cannot be known at the end.
 const NEWS_TAKE: Duration = Duration::from_secs(3);
