@@ -1,5 +1,5 @@
-//! Sees every change of the cluster's objects and holds it against the laws. It knows what is stored, who wrote it and
-//! what the record says; never what the machine believes.
+//! Checks the invariants on every object change. It reads only stored objects, their field managers and the record,
+//! never kapr's memory.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read as _;
@@ -13,338 +13,341 @@ use kapr::core::share::Share;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::invariants::{Broken, Law, holds};
-use crate::scenario::World;
+use crate::invariants::{Invariant, Violation, contains};
+use crate::scenario::Scenario;
 
-/// Who acts for the product, as `managedFields` names them.
-pub const ACTORS: &str = "actor-";
+/// Prefix of the field managers of kapr processes.
+pub const ACTOR_PREFIX: &str = "actor-";
 
-/// What was so this long ago may still be what somebody acts on.
-const NEWS_TAKE: Duration = Duration::from_secs(3);
+/// kapr may still act on a state this old.
+const OBSERVATION_LAG: Duration = Duration::from_secs(3);
 
-/// That a pod had to leave is seen by then.
-const SEEN_WITHIN: Duration = Duration::from_secs(15);
+/// Time for kapr to detect a preemption.
+const DETECTION_TIME: Duration = Duration::from_secs(15);
 
-/// One pod as the cluster shows it.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is seen by itself")]
 pub struct Pod {
     pub name: String,
-    /// One of the workload's.
-    pub ours: bool,
-    /// Neither ended nor ending.
-    pub there: bool,
+    /// Belongs to the workload under test.
+    pub owned: bool,
+    /// Neither terminated nor terminating.
+    pub live: bool,
     pub ready: bool,
-    /// Its container is not ready: a silent node alone does not make it so.
+    /// Its container is not ready. An unreachable node alone does not cause this.
     down: bool,
-    /// What the spec asks for, and what the status shows.
-    pub asks: Value,
-    pub has: Value,
-    /// The kubelet has not admitted what the spec asks for.
-    pub withheld: bool,
+    /// The container's resources in the pod's spec and status.
+    pub spec: Value,
+    pub status: Value,
+    /// The kubelet has not admitted the spec.
+    pub resize_pending: bool,
     pub ready_since: Option<Instant>,
-    /// The last change of what it asks for that was not the product's.
-    pub edited: Option<Instant>,
-    /// The last one was the product's.
-    pub by_us: bool,
-    /// A resize of ours restarts it, or is about to.
+    /// The last external resize.
+    pub resized_externally: Option<Instant>,
+    /// The last resize was kapr's.
+    pub resized_by_kapr: bool,
+    /// A resize by kapr is restarting it, or is about to.
     restarting: bool,
-    /// It is not ready because of that.
-    pub away: bool,
+    /// It is unready because of that restart.
+    pub unavailable: bool,
     pub changed: Instant,
 }
 
-/// One run as its record and its patches tell it.
+/// A run, reconstructed from its record and its patches.
 #[derive(Clone, Debug, Default)]
 pub struct Run {
     pub steps: Vec<Share>,
     pub target: Value,
     pub step: usize,
     pub intents: BTreeSet<String>,
-    /// What each pod had before the run, or before the ones that it superseded.
+    /// Each pod's resources before this run and the runs that it superseded.
     pub before: BTreeMap<String, Value>,
-    pub touched: BTreeSet<String>,
+    pub resized: BTreeSet<String>,
     pub ended: bool,
     pub ending: String,
     pub rolls_back: bool,
 }
 
-pub struct Witness {
-    world: World,
-    begun: Instant,
+pub struct Checker {
+    scenario: Scenario,
+    started: Instant,
     pub pods: BTreeMap<String, Pod>,
     pub run: Option<Run>,
-    /// Entries of the record that were read.
+    /// Keys of the record that have been processed.
     read: BTreeSet<String>,
-    wanted: usize,
-    /// How many pods could be or are touched, as it was lately.
-    bases: VecDeque<(Instant, usize)>,
-    /// How many pods of those that nobody else keeps away the budget lets go, as it was lately.
-    spare: VecDeque<(Instant, i64)>,
+    desired: usize,
+    /// Recent history of the number of eligible pods.
+    eligible_history: VecDeque<(Instant, usize)>,
+    /// Recent history of the disruptions that the PDB allows, not counting kapr's own.
+    allowed_history: VecDeque<(Instant, i64)>,
     evicted: BTreeSet<String>,
-    /// Evicted by us, and without a successor that is ready.
-    lost: usize,
-    /// Something happened since the run was planned that can fill a node.
-    pub stirred: bool,
-    /// A pod that had what the run gave to it was killed for memory.
-    killed_after: bool,
-    /// When somebody else's pod had to leave for one of the run.
-    displaced: Option<Instant>,
-    pub broken: Vec<Broken>,
-    pub story: Vec<(Duration, String)>,
+    /// Pods evicted by kapr that have no ready replacement yet.
+    unreplaced: usize,
+    /// An event since preflight may have filled a node.
+    pub has_cluster_events: bool,
+    /// A pod was OOM-killed at the new values.
+    oom_killed_at_target: bool,
+    /// When a resize preempted a pod of another workload.
+    preempted_at: Option<Instant>,
+    pub violations: Vec<Violation>,
+    pub trace: Vec<(Duration, String)>,
 }
 
 impl Pod {
-    /// What it has, whatever it asks for.
-    fn had(&self) -> Value {
-        if self.has.is_null() { self.asks.clone() } else { self.has.clone() }
+    /// The resources in effect.
+    fn effective(&self) -> Value {
+        if self.status.is_null() { self.spec.clone() } else { self.status.clone() }
     }
 }
 
-impl Witness {
-    pub fn new(world: &World) -> Self {
+impl Checker {
+    pub fn new(scenario: &Scenario) -> Self {
         Self {
-            world: world.clone(),
-            begun: Instant::now(),
+            scenario: scenario.clone(),
+            started: Instant::now(),
             pods: BTreeMap::new(),
             run: None,
             read: BTreeSet::new(),
-            wanted: world.replicas,
-            bases: VecDeque::new(),
-            spare: VecDeque::new(),
+            desired: scenario.replicas,
+            eligible_history: VecDeque::new(),
+            allowed_history: VecDeque::new(),
             evicted: BTreeSet::new(),
-            lost: 0,
-            stirred: false,
-            killed_after: false,
-            displaced: None,
-            broken: Vec::new(),
-            story: Vec::new(),
+            unreplaced: 0,
+            has_cluster_events: false,
+            oom_killed_at_target: false,
+            preempted_at: None,
+            violations: Vec::new(),
+            trace: Vec::new(),
         }
     }
 
-    /// The story is told from now on.
-    pub fn begin(&mut self) {
-        (self.begun, self.story, self.broken) = (Instant::now(), Vec::new(), Vec::new());
+    /// Ends the setup: clears the trace and starts its clock.
+    pub fn start(&mut self) {
+        (self.started, self.trace, self.violations) = (Instant::now(), Vec::new(), Vec::new());
     }
 
-    pub fn tell(&mut self, words: impl Into<String>) {
-        self.story.push((self.begun.elapsed(), words.into()));
+    pub fn log(&mut self, message: impl Into<String>) {
+        self.trace.push((self.started.elapsed(), message.into()));
     }
 
-    pub fn breaks(&mut self, law: Law, words: impl Into<String>) {
-        let words = words.into();
-        self.tell(format!("BROKEN: {}: {words}", law.words()));
-        self.broken.push(Broken { law, words });
+    pub fn violate(&mut self, invariant: Invariant, message: impl Into<String>) {
+        let message = message.into();
+        self.log(format!("VIOLATED: {}: {message}", invariant.description()));
+        self.violations.push(Violation { invariant, message });
     }
 
-    /// The workload's pods that are there, by name.
-    pub fn ours(&self) -> Vec<(&String, &Pod)> {
-        let mut ours = self.pods.iter().filter(|(_, pod)| pod.ours && pod.there).collect::<Vec<_>>();
-        ours.sort_by(|a, b| a.1.name.cmp(&b.1.name));
-        ours
+    /// The workload's live pods, sorted by name.
+    pub fn owned(&self) -> Vec<(&String, &Pod)> {
+        let mut owned = self.pods.iter().filter(|(_, pod)| pod.owned && pod.live).collect::<Vec<_>>();
+        owned.sort_by(|a, b| a.1.name.cmp(&b.1.name));
+        owned
     }
 
-    /// One change of one object.
-    pub fn see(&mut self, plural: &str, before: Option<&Value>, after: Option<&Value>) {
+    pub fn on_change(&mut self, plural: &str, before: Option<&Value>, after: Option<&Value>) {
         match plural {
-            "pods" => self.see_pod(before, after),
+            "pods" => self.on_pod_change(before, after),
             "configmaps" => self.read_record(after),
-            // Whoever moves it on: it was asked for by the product.
+            // kapr requested the eviction, whichever controller performs it.
             "evictionrequests" if before.is_none() => {
                 let pod = after.and_then(|object| object["spec"]["target"]["pod"]["name"].as_str());
                 if let Some(pod) = pod {
-                    self.evicts(pod);
+                    self.on_eviction(pod);
                 }
             }
             "deployments" | "statefulsets" | "replicasets" if after.is_some_and(|o| o["metadata"]["name"] == "web") => {
                 let replicas = after.and_then(|object| object["spec"]["replicas"].as_u64());
-                self.wanted = replicas.and_then(|n| usize::try_from(n).ok()).unwrap_or(self.wanted);
-                self.remember();
+                self.desired = replicas.and_then(|n| usize::try_from(n).ok()).unwrap_or(self.desired);
+                self.record_history();
             }
             _ => {}
         }
     }
 
-    fn see_pod(&mut self, before: Option<&Value>, after: Option<&Value>) {
+    fn on_pod_change(&mut self, before: Option<&Value>, after: Option<&Value>) {
         let object = after.or(before).expect("a change has an object");
         let uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
         let now = Instant::now();
-        let seen = after.map(|object| look(object, self.pods.get(&uid), now));
+        let seen = after.map(|object| parse_pod(object, self.pods.get(&uid), now));
         let Some(mut pod) = seen else {
             if let Some(pod) = self.pods.get_mut(&uid) {
-                (pod.there, pod.ready, pod.changed) = (false, false, now);
+                (pod.live, pod.ready, pod.changed) = (false, false, now);
             }
-            self.remember();
+            self.record_history();
             return;
         };
         let known = self.pods.get(&uid).cloned();
         if is_preempted(object) && !before.is_some_and(is_preempted) {
-            let whose = if pod.ours { "the workload's own pod" } else { "somebody else's pod" };
-            self.tell(format!("{whose} {} is ended for a resize", pod.name));
-            if !pod.ours && self.run.as_ref().is_some_and(|run| !run.rolls_back) {
-                self.displaced.get_or_insert(now);
-                // Otherwise the plan could not know it: it is about the pods of the steps, not about those that take the place of
-                // one without room.
-                let takes_others = self.world.policy.on_deferred == OnDeferred::Skip;
-                if !self.stirred && !takes_others {
-                    self.breaks(Law::OthersStay, format!("{} had to leave", pod.name));
+            self.log(format!("{} is preempted by a resize", pod.name));
+            if !pod.owned && self.run.as_ref().is_some_and(|run| !run.rolls_back) {
+                self.preempted_at.get_or_insert(now);
+                // Preflight only covers the pods of the steps. It cannot foresee later events, or the substitutes for
+                // skipped pods.
+                let uses_substitutes = self.scenario.policy.on_deferred == OnDeferred::Skip;
+                if !self.has_cluster_events && !uses_substitutes {
+                    self.violate(Invariant::NoPreemption, format!("{} was preempted", pod.name));
                 }
             }
         }
-        if let Some(known) = known.filter(|known| known.asks != pod.asks) {
+        if let Some(known) = known.filter(|known| known.spec != pod.spec) {
             let writer = object["metadata"]["managedFields"].as_array().and_then(|all| all.last());
             let writer = writer.and_then(|last| last["manager"].as_str()).unwrap_or_default().to_owned();
-            pod.by_us = writer.starts_with(ACTORS);
-            self.tell(format!("{writer}: {} {}", pod.name, difference(&known.asks, &pod.asks)));
-            if pod.by_us && pod.ours {
-                self.patched(&uid, &known, &mut pod);
+            pod.resized_by_kapr = writer.starts_with(ACTOR_PREFIX);
+            self.log(format!("{writer}: {} {}", pod.name, difference(&known.spec, &pod.spec)));
+            if pod.resized_by_kapr && pod.owned {
+                self.on_resize(&uid, &known, &mut pod);
             } else {
-                (pod.edited, pod.restarting) = (Some(now), false);
+                (pod.resized_externally, pod.restarting) = (Some(now), false);
             }
         }
         self.note_readiness(&uid, &mut pod);
         self.pods.insert(uid, pod);
-        self.remember();
-        self.count_away();
+        self.record_history();
+        self.check_unavailable();
     }
 
-    /// The product changed what a pod asks for.
-    fn patched(&mut self, uid: &str, known: &Pod, pod: &mut Pod) {
+    /// kapr changed the resources in a pod's spec.
+    fn on_resize(&mut self, uid: &str, known: &Pod, pod: &mut Pod) {
         let Some(run) = self.run.clone() else {
-            self.breaks(Law::Intent, format!("{} was patched and there is no run", pod.name));
+            self.violate(Invariant::IntentRecorded, format!("{} was patched and there is no run", pod.name));
             return;
         };
         if !run.intents.contains(uid) {
-            self.breaks(Law::Intent, format!("{} was patched and the record does not name it", pod.name));
+            self.violate(
+                Invariant::IntentRecorded,
+                format!("{} was patched and the record does not name it", pod.name),
+            );
         }
-        // Nobody is taken away who is down already.
+        // Restarting an unready pod costs no availability.
         if known.ready && self.restarts(known, pod) {
             pod.restarting = true;
-            self.first_fall(uid, &pod.name);
+            self.check_pdb(uid, &pod.name);
         }
-        let goes_back = run.before.get(uid).is_some_and(|before| *before == pod.asks);
-        let run = self.run.as_mut().expect("there is one");
-        run.before.entry(uid.to_owned()).or_insert_with(|| known.had());
-        if goes_back || !run.touched.insert(uid.to_owned()) {
+        let is_restored = run.before.get(uid).is_some_and(|before| *before == pod.spec);
+        let run = self.run.as_mut().expect("checked above");
+        run.before.entry(uid.to_owned()).or_insert_with(|| known.effective());
+        if is_restored || !run.resized.insert(uid.to_owned()) {
             return;
         }
-        self.first_touch(uid, &pod.name);
+        self.check_share(uid, &pod.name);
     }
 
-    /// No more pods than the step allows, of those that are there and those that could be touched.
-    fn first_touch(&mut self, uid: &str, name: &str) {
-        if let Some(since) = self.displaced.filter(|at| at.elapsed() > SEEN_WITHIN + self.world.darkness()) {
+    /// Checks the step's share when a pod is resized for the first time.
+    fn check_share(&mut self, uid: &str, name: &str) {
+        if let Some(since) = self.preempted_at.filter(|at| at.elapsed() > DETECTION_TIME + self.scenario.blackout()) {
             let since = since.elapsed().as_secs();
-            self.breaks(Law::OthersStay, format!("{name} is touched {since} s after somebody else's pod had to leave"));
+            self.violate(Invariant::NoPreemption, format!("{name} is resized {since} s after a preemption"));
             return;
         }
-        let run = self.run.as_ref().expect("there is one");
-        let is_left_out = |uid: &String, pod: &Pod| run.before.get(uid).is_some_and(|before| *before == pod.asks);
-        let there = |(other, pod): &(&String, &Pod)| {
-            run.touched.contains(*other) && (*other == uid || !is_left_out(other, pod))
-        };
-        let touched = self.ours().into_iter().filter(there).count();
-        let base = self.bases.iter().map(|(_, base)| *base).max().unwrap_or(0);
+        let run = self.run.as_ref().expect("checked above");
+        let is_skipped = |uid: &String, pod: &Pod| run.before.get(uid).is_some_and(|before| *before == pod.spec);
+        let live =
+            |(other, pod): &(&String, &Pod)| run.resized.contains(*other) && (*other == uid || !is_skipped(other, pod));
+        let resized = self.owned().into_iter().filter(live).count();
+        let base = self.eligible_history.iter().map(|(_, base)| *base).max().unwrap_or(0);
         let share = run.steps.get(run.step).copied().unwrap_or(Share::Percent(100));
         let (allowed, step) = (share.of(base), run.step + 1);
-        if touched > allowed {
-            let words =
-                format!("{name} is touched pod {touched}, and step {step} ({share}) allows {allowed} of {base}");
-            self.breaks(Law::Share, words);
+        if resized > allowed {
+            let message =
+                format!("{name} is resized pod {resized}, and step {step} ({share}) allows {allowed} of {base}");
+            self.violate(Invariant::Share, message);
         }
     }
 
-    /// Whether what it asks for now and does not have restarts the container.
+    /// Whether the resize restarts the container.
     fn restarts(&self, before: &Pod, after: &Pod) -> bool {
-        use crate::scenario::What;
+        use crate::scenario::Action;
         ["cpu", "memory"].into_iter().any(|resource| {
             let of = |block: &Value| ["requests", "limits"].map(|section| block[section][resource].clone());
-            of(&before.has) != of(&after.asks)
-                && self.world.has(|what| matches!(what, What::Restarts(name) if *name == resource))
+            of(&before.status) != of(&after.spec)
+                && self.scenario.has(|action| matches!(action, Action::RestartOnResize(name) if *name == resource))
         })
     }
 
     fn note_readiness(&mut self, uid: &str, pod: &mut Pod) {
         let was_ready = self.pods.get(uid).is_some_and(|known| known.ready);
         if !pod.ready && pod.down && pod.restarting {
-            pod.away = true;
+            pod.unavailable = true;
         }
-        if pod.ready && (pod.away || pod.asks == pod.has) {
-            (pod.away, pod.restarting) = (false, pod.restarting && pod.asks != pod.has);
+        if pod.ready && (pod.unavailable || pod.spec == pod.status) {
+            (pod.unavailable, pod.restarting) = (false, pod.restarting && pod.spec != pod.status);
         }
-        if pod.ready && !was_ready && pod.ours && self.pods.contains_key(uid) {
-            self.lost = self.lost.saturating_sub(1);
+        if pod.ready && !was_ready && pod.owned && self.pods.contains_key(uid) {
+            self.unreplaced = self.unreplaced.saturating_sub(1);
         }
-        if !pod.there && self.evicted.remove(uid) && was_ready {
-            self.lost += 1;
+        if !pod.live && self.evicted.remove(uid) && was_ready {
+            self.unreplaced += 1;
         }
     }
 
-    pub fn is_killed(&mut self, name: &str) {
-        self.tell(format!("{name} is killed for memory"));
+    pub fn on_oom_kill(&mut self, name: &str) {
+        self.log(format!("{name} is OOM-killed"));
         let target = self.run.as_ref().map(|run| &run.target);
-        let has_values = |pod: &Pod| pod.by_us || target.is_some_and(|target| holds(&pod.has, target));
-        self.killed_after |= self.pods.values().any(|pod| pod.there && pod.name == name && has_values(pod));
+        let has_values = |pod: &Pod| pod.resized_by_kapr || target.is_some_and(|target| contains(&pod.status, target));
+        self.oom_killed_at_target |= self.pods.values().any(|pod| pod.live && pod.name == name && has_values(pod));
     }
 
-    /// The product asked for this pod to leave.
-    pub fn evicts(&mut self, name: &str) {
-        let uid = self.pods.iter().find(|(_, pod)| pod.there && pod.name == name).map(|(uid, _)| uid.clone());
-        self.tell(format!("the product evicts {name}"));
+    /// kapr requested the eviction of this pod.
+    pub fn on_eviction(&mut self, name: &str) {
+        let uid = self.pods.iter().find(|(_, pod)| pod.live && pod.name == name).map(|(uid, _)| uid.clone());
+        self.log(format!("kapr evicts {name}"));
         self.evicted.extend(uid);
     }
 
-    /// The budget lets nobody go at the moment.
-    pub fn budget_is_spent(&self) -> bool {
-        let away = i64::try_from(self.ours().iter().filter(|(_, pod)| pod.away).count() + self.lost).unwrap_or(0);
-        self.spare.back().is_some_and(|(_, spare)| *spare <= away)
+    /// Whether the PDB currently allows no disruption.
+    pub fn pdb_is_exhausted(&self) -> bool {
+        let unavailable =
+            i64::try_from(self.owned().iter().filter(|(_, pod)| pod.unavailable).count() + self.unreplaced)
+                .unwrap_or(0);
+        self.allowed_history.back().is_some_and(|(_, allowed_history)| *allowed_history <= unavailable)
     }
 
-    fn count_away(&mut self) {
-        let names = self.ours().into_iter().filter(|(_, pod)| pod.away).map(|(_, pod)| pod.name.clone());
+    fn check_unavailable(&mut self) {
+        let names = self.owned().into_iter().filter(|(_, pod)| pod.unavailable).map(|(_, pod)| pod.name.clone());
         let names = names.collect::<Vec<_>>();
-        let away = names.len() + self.lost;
-        // A rollback makes the room that successors lack, pod by pod.
+        let unavailable = names.len() + self.unreplaced;
+        // A rollback proceeds one pod at a time to free the capacity that replacements need.
         let rolls_back = self.run.as_ref().is_some_and(|run| run.rolls_back);
-        let most = self.world.policy.max_unavailable.max(if rolls_back { self.lost + 1 } else { 0 });
-        if away > most && !self.broken.iter().any(|broken| broken.law == Law::Unavailable) {
-            let evicted = if self.lost > 0 { format!(", {} evicted", self.lost) } else { String::new() };
-            let words = format!("restarting: [{}]{evicted}; --max-unavailable is {most}", names.join(", "));
-            self.breaks(Law::Unavailable, words);
+        let most = self.scenario.policy.max_unavailable.max(if rolls_back { self.unreplaced + 1 } else { 0 });
+        if unavailable > most && !self.violations.iter().any(|violation| violation.invariant == Invariant::Unavailable)
+        {
+            let evicted = if self.unreplaced > 0 { format!(", {} evicted", self.unreplaced) } else { String::new() };
+            let message = format!("restarting: [{}]{evicted}; --max-unavailable is {most}", names.join(", "));
+            self.violate(Invariant::Unavailable, message);
         }
     }
 
-    /// No more pods are made to restart than the budget lets go at that moment.
-    fn first_fall(&mut self, uid: &str, name: &str) {
-        if self.world.budget().is_none() {
+    /// Checks the PDB when a resize is about to restart a pod.
+    fn check_pdb(&mut self, uid: &str, name: &str) {
+        if self.scenario.budget().is_none() {
             return;
         }
-        let others = self.ours().into_iter().filter(|(other, pod)| *other != uid && (pod.away || pod.restarting));
+        let others =
+            self.owned().into_iter().filter(|(other, pod)| *other != uid && (pod.unavailable || pod.restarting));
         let others = others.map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
-        let let_go = self.spare.iter().map(|(_, spare)| *spare).max().unwrap_or(0);
-        if i64::try_from(others.len() + self.lost).unwrap_or(0) >= let_go {
+        let allowed = self.allowed_history.iter().map(|(_, allowed_history)| *allowed_history).max().unwrap_or(0);
+        if i64::try_from(others.len() + self.unreplaced).unwrap_or(0) >= allowed {
             let others = others.join(", ");
-            self.breaks(Law::Budget, format!("{name} has to restart beside [{others}]; the budget lets {let_go} go"));
+            self.violate(Invariant::Budget, format!("{name} restarts along with [{others}]; the PDB allows {allowed}"));
         }
     }
 
-    fn remember(&mut self) {
+    fn record_history(&mut self) {
         let now = Instant::now();
-        let touched = |uid: &String| self.run.as_ref().is_some_and(|run| run.touched.contains(uid));
-        let ours = self.ours();
-        let base = ours.iter().filter(|(uid, pod)| pod.ready || touched(uid)).count();
-        let well = ours.iter().filter(|(_, pod)| pod.ready || pod.away).count() + self.lost;
-        let well = i64::try_from(well).unwrap_or(0);
-        let budget = self.world.budget().unwrap_or(0);
-        let needed = i64::try_from(self.wanted.saturating_sub(budget)).unwrap_or(0);
-        self.bases.push_back((now, base));
-        self.spare.push_back((now, well - needed));
-        let keep = NEWS_TAKE + self.world.darkness();
-        forget_old(&mut self.bases, now, keep);
-        forget_old(&mut self.spare, now, keep);
+        let resized = |uid: &String| self.run.as_ref().is_some_and(|run| run.resized.contains(uid));
+        let owned = self.owned();
+        let base = owned.iter().filter(|(uid, pod)| pod.ready || resized(uid)).count();
+        let healthy = owned.iter().filter(|(_, pod)| pod.ready || pod.unavailable).count() + self.unreplaced;
+        let healthy = i64::try_from(healthy).unwrap_or(0);
+        let budget = self.scenario.budget().unwrap_or(0);
+        let needed = i64::try_from(self.desired.saturating_sub(budget)).unwrap_or(0);
+        self.eligible_history.push_back((now, base));
+        self.allowed_history.push_back((now, healthy - needed));
+        let keep = OBSERVATION_LAG + self.scenario.blackout();
+        trim_history(&mut self.eligible_history, now, keep);
+        trim_history(&mut self.allowed_history, now, keep);
     }
 
-    /// What the record says since it was last read.
+    /// Processes the record's new entries.
     fn read_record(&mut self, after: Option<&Value>) {
         let Some(object) = after.filter(|o| o["metadata"]["name"].as_str().is_some_and(|n| n.starts_with("kapr-")))
         else {
@@ -394,18 +397,22 @@ impl Witness {
         }
         if !matches!(kind, "taken" | "leftAlone") {
             let cause = entry["cause"]["reason"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
-            self.tell(format!("record: {kind}{cause}"));
+            self.log(format!("record: {kind}{cause}"));
         }
         if let Some(cause) = denied
-            && !crate::invariants::explains(&self.world, cause["reason"].as_str().unwrap_or_default(), self.killed_after)
+            && !crate::invariants::can_cause(
+                &self.scenario,
+                cause["reason"].as_str().unwrap_or_default(),
+                self.oom_killed_at_target,
+            )
         {
-            self.breaks(Law::Denial, cause.to_string());
+            self.violate(Invariant::Denial, cause.to_string());
         }
     }
 }
 
-fn forget_old<T>(all: &mut VecDeque<(Instant, T)>, now: Instant, keep: Duration) {
-    // The last value before the window still held when the window began.
+fn trim_history<T>(all: &mut VecDeque<(Instant, T)>, now: Instant, keep: Duration) {
+    // Keeps the last value before the window, which was current when the window began.
     while all.len() > 1 && all[1].0 + keep < now {
         all.pop_front();
     }
@@ -423,54 +430,54 @@ fn is_preempted(pod: &Value) -> bool {
     conditions.into_iter().any(|condition| condition["reason"] == "PreemptionByScheduler")
 }
 
-fn look(object: &Value, known: Option<&Pod>, now: Instant) -> Pod {
+fn parse_pod(object: &Value, known: Option<&Pod>, now: Instant) -> Pod {
     let (meta, status) = (&object["metadata"], &object["status"]);
     let ended = matches!(status["phase"].as_str(), Some("Failed" | "Succeeded"));
-    let there = !ended && meta["deletionTimestamp"].is_null();
-    let says = |kind: &str| {
+    let live = !ended && meta["deletionTimestamp"].is_null();
+    let has_condition = |kind: &str| {
         let conditions = status["conditions"].as_array().into_iter().flatten();
         conditions.into_iter().any(|c| c["type"] == kind && c["status"] == "True")
     };
-    let ready = says("Ready");
-    let is_heard = status["observedGeneration"].as_u64() >= meta["generation"].as_u64();
+    let ready = has_condition("Ready");
+    let is_observed = status["observedGeneration"].as_u64() >= meta["generation"].as_u64();
     let seen = Pod {
         name: meta["name"].as_str().unwrap_or_default().to_owned(),
-        ours: meta["labels"]["app"] == "web",
-        there,
-        ready: ready && there,
+        owned: meta["labels"]["app"] == "web",
+        live,
+        ready: ready && live,
         down: status["containerStatuses"][0]["ready"] == false,
-        asks: object["spec"]["containers"][0]["resources"].clone(),
-        has: status["containerStatuses"][0]["resources"].clone(),
-        withheld: says("PodResizePending") || !is_heard,
-        ready_since: (ready && there).then_some(now),
-        edited: None,
-        by_us: false,
+        spec: object["spec"]["containers"][0]["resources"].clone(),
+        status: status["containerStatuses"][0]["resources"].clone(),
+        resize_pending: has_condition("PodResizePending") || !is_observed,
+        ready_since: (ready && live).then_some(now),
+        resized_externally: None,
+        resized_by_kapr: false,
         restarting: false,
-        away: false,
+        unavailable: false,
         changed: now,
     };
     let Some(known) = known else { return seen };
     Pod {
         ready_since: seen.ready_since.map(|now| known.ready_since.unwrap_or(now)),
-        edited: known.edited,
-        by_us: known.by_us,
+        resized_externally: known.resized_externally,
+        resized_by_kapr: known.resized_by_kapr,
         restarting: known.restarting,
-        away: known.away && there,
+        unavailable: known.unavailable && live,
         ..seen
     }
 }
 
-/// What changed between two blocks of resources, in words.
+/// The changed values, for the trace.
 pub fn difference(before: &Value, after: &Value) -> String {
-    let mut words = Vec::new();
+    let mut message = Vec::new();
     for section in ["requests", "limits"] {
         for resource in ["cpu", "memory"] {
             let (was, is) = (&before[section][resource], &after[section][resource]);
             if was != is {
                 let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
-                words.push(format!("{section}.{resource} {} -> {}", text(was), text(is)));
+                message.push(format!("{section}.{resource} {} -> {}", text(was), text(is)));
             }
         }
     }
-    words.join(", ")
+    message.join(", ")
 }

@@ -1,4 +1,4 @@
-//! The cluster of a world, and the processes of the product that act on it.
+//! The sandbox cluster of a scenario, and the kapr processes that run against it.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -27,132 +27,136 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::checker::ACTORS;
-use crate::scenario::{BORN, Nature, What, World};
+use crate::checker::ACTOR_PREFIX;
+use crate::scenario::{Action, Behavior, INITIAL_RESOURCES, Scenario};
 
 pub const NAMESPACE: &str = "shop";
 pub const START: &str = "2026-12-01T08:00:00Z";
 
-pub fn reference(world: &World) -> WorkloadRef {
-    WorkloadRef { kind: world.kind, namespace: NAMESPACE.into(), name: "web".into() }
+pub fn reference(scenario: &Scenario) -> WorkloadRef {
+    WorkloadRef { kind: scenario.kind, namespace: NAMESPACE.into(), name: "web".into() }
 }
 
-fn values(world: &World, text: &str) -> Recommendation {
-    Recommendation::new(reference(world), set::parse_all(&[text.to_owned()]).unwrap()).unwrap()
+fn values(scenario: &Scenario, text: &str) -> Recommendation {
+    Recommendation::new(reference(scenario), set::parse_all(&[text.to_owned()]).unwrap()).unwrap()
 }
 
-/// A cluster with its nodes.
-pub async fn build_empty(world: &World) -> Sandbox {
-    let version = match world.minor {
+/// A cluster with nodes and no workloads.
+pub async fn start_cluster(scenario: &Scenario) -> Sandbox {
+    let version = match scenario.minor {
         34 => Version::V1_34,
         37 => Version::V1_37,
         _ => Version::V1_38,
     };
-    let lifecycle = if world.minor == 38 { Lifecycle::Controllers } else { Lifecycle::Absent };
+    let lifecycle = if scenario.minor == 38 { Lifecycle::Controllers } else { Lifecycle::Absent };
     let nodes =
-        (1..=world.nodes).map(|n| NodeConfig::new(&format!("node-{n}"), &format!("{}m", world.node_cpu), "64Gi"));
+        (1..=scenario.nodes).map(|n| NodeConfig::new(&format!("node-{n}"), &format!("{}m", scenario.node_cpu), "64Gi"));
     let config = SandboxConfig {
         version,
         lifecycle,
         nodes: nodes.collect(),
-        behaviour: behaviour(world),
-        seed: world.seed,
+        behaviour: behaviour(scenario),
+        seed: scenario.seed,
         start_time: Some(START.parse().unwrap()),
         ..SandboxConfig::default()
     };
     Sandbox::start(config).await
 }
 
-/// The workload runs, as far as there is room.
-pub async fn fill(sandbox: &Sandbox, world: &World) {
-    sandbox.apply_yaml(&objects(world)).await.unwrap();
-    let all = |view: &kapr::sandbox::View| view.ready_pods(NAMESPACE, "web") == world.replicas;
-    // What does not fit waits.
+/// Creates the workload and waits for its pods.
+pub async fn deploy(sandbox: &Sandbox, scenario: &Scenario) {
+    sandbox.apply_yaml(&objects(scenario)).await.unwrap();
+    let all = |view: &kapr::sandbox::View| view.ready_pods(NAMESPACE, "web") == scenario.replicas;
+    // Pods that do not fit stay Pending.
     let _ = sandbox.wait_until(Duration::from_mins(3), all).await;
-    if world.evicts {
-        set_back(sandbox, world).await;
+    if scenario.template_has_values {
+        resize_to_initial(sandbox, scenario).await;
     }
-    for part in &world.parts {
-        let What::Behaves(nature) = part.what else { continue };
+    for timed in &scenario.actions {
+        let Action::PodBehavior(behavior) = timed.action else { continue };
         let view = sandbox.view();
         let pods = view.list("pods", NAMESPACE).into_iter().filter_map(|pod| pod["metadata"]["name"].as_str());
         let pods = pods.filter(|name| name.starts_with("web-")).collect::<Vec<_>>();
-        // All of them in every other world, otherwise one.
-        let one = usize::try_from(world.seed / 2).unwrap() % pods.len().max(1);
-        let chosen = if world.seed.is_multiple_of(2) { "web-" } else { pods.get(one).copied().unwrap_or("web-") };
-        misbehave(sandbox, nature, chosen);
+        // Even seeds affect all pods, odd seeds one.
+        let one = usize::try_from(scenario.seed / 2).unwrap() % pods.len().max(1);
+        let chosen = if scenario.seed.is_multiple_of(2) { "web-" } else { pods.get(one).copied().unwrap_or("web-") };
+        set_behavior(sandbox, behavior, chosen);
     }
 }
 
-/// The pods have less than the template gives: an evicted one comes back with the new values.
-async fn set_back(sandbox: &Sandbox, world: &World) {
+/// Resizes the pods back to the initial values, so that only a replacement pod gets the template's new ones.
+async fn resize_to_initial(sandbox: &Sandbox, scenario: &Scenario) {
     for pod in sandbox.view().list("pods", NAMESPACE).iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web") {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}/resize", pod["metadata"]["name"].as_str().unwrap());
-        let body = json!({"spec": {"containers": [{"name": "app", "resources": born()}]}});
+        let body = json!({"spec": {"containers": [{"name": "app", "resources": initial_resources()}]}});
         let kind = "application/strategic-merge-patch+json";
         let _ = sandbox.request("PATCH", &path, kind, body.to_string().into()).await;
     }
     let back = |view: &kapr::sandbox::View| {
         let pods = view.list("pods", NAMESPACE);
-        let is_back = view.ready_pods(NAMESPACE, "web") == world.replicas;
-        let ours = pods.iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
-        ours.map(|pod| (&pod["spec"]["containers"][0], &pod["status"]["containerStatuses"][0]))
-            .all(|(asks, has)| is_back && asks["resources"] == has["resources"])
+        let is_back = view.ready_pods(NAMESPACE, "web") == scenario.replicas;
+        let owned = pods.iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
+        owned
+            .map(|pod| (&pod["spec"]["containers"][0], &pod["status"]["containerStatuses"][0]))
+            .all(|(spec, has)| is_back && spec["resources"] == has["resources"])
     };
-    // Whoever has no room never gets there.
+    // Times out if a node lacks capacity.
     let _ = sandbox.wait_until(Duration::from_secs(20), back).await;
 }
 
-fn born() -> Value {
+fn initial_resources() -> Value {
     let mut block = json!({});
-    for (section, resource, value) in BORN {
+    for (section, resource, value) in INITIAL_RESOURCES {
         block[section][resource] = value.into();
     }
     block
 }
 
-fn behaviour(world: &World) -> Behaviour {
+fn behaviour(scenario: &Scenario) -> Behaviour {
     let mut all = Behaviour::default();
-    for part in &world.parts {
-        match part.what {
-            What::CpuFloor => all.cpu_floor = Some(50),
-            What::Uses(mebibytes) => all.memory_usage = mebibytes << 20,
-            What::Behaves(Nature::SlowToBeReady(seconds)) => all.ready_delay = Duration::from_secs(seconds),
-            What::Behaves(Nature::SlowRestart(seconds)) => all.restart_delay = Duration::from_secs(seconds),
+    for timed in &scenario.actions {
+        match timed.action {
+            Action::CpuFloor => all.cpu_floor = Some(50),
+            Action::MemoryUsage(mebibytes) => all.memory_usage = mebibytes << 20,
+            Action::PodBehavior(Behavior::SlowToBeReady(seconds)) => all.ready_delay = Duration::from_secs(seconds),
+            Action::PodBehavior(Behavior::SlowRestart(seconds)) => all.restart_delay = Duration::from_secs(seconds),
             _ => {}
         }
     }
     all
 }
 
-/// What only some pods do: those whose names begin like this.
-fn misbehave(sandbox: &Sandbox, nature: Nature, pod: &str) {
-    sandbox.behave(NAMESPACE, pod, move |all| match nature {
-        Nature::SlowKubelet(seconds) => all.resize_delay = Duration::from_secs(seconds),
-        Nature::Deaf => all.deaf = true,
-        Nature::Stubborn => all.stubborn = true,
-        Nature::CrashesAfterResize => all.crash_after_resize = Some(Duration::from_secs(1)),
-        Nature::UnreadyAfterResize => all.unready_after_resize = true,
-        Nature::Diverges => all.diverges = true,
-        Nature::SlowToBeReady(_) | Nature::SlowRestart(_) => {}
+/// Applies a behavior to the pods with this name prefix.
+fn set_behavior(sandbox: &Sandbox, behavior: Behavior, pod: &str) {
+    sandbox.behave(NAMESPACE, pod, move |all| match behavior {
+        Behavior::SlowKubelet(seconds) => all.resize_delay = Duration::from_secs(seconds),
+        Behavior::IgnoresResize => all.deaf = true,
+        Behavior::NeverActuates => all.stubborn = true,
+        Behavior::CrashesAfterResize => all.crash_after_resize = Some(Duration::from_secs(1)),
+        Behavior::UnreadyAfterResize => all.unready_after_resize = true,
+        Behavior::Diverges => all.diverges = true,
+        Behavior::SlowToBeReady(_) | Behavior::SlowRestart(_) => {}
     });
 }
 
-fn objects(world: &World) -> String {
-    let kind = world.kind.name();
-    let replicas =
-        if world.kind == WorkloadKind::DaemonSet { String::new() } else { format!("replicas: {}, ", world.replicas) };
-    let restarts = world.parts.iter().find_map(|part| match part.what {
-        What::Restarts(resource) => {
+fn objects(scenario: &Scenario) -> String {
+    let kind = scenario.kind.name();
+    let replicas = if scenario.kind == WorkloadKind::DaemonSet {
+        String::new()
+    } else {
+        format!("replicas: {}, ", scenario.replicas)
+    };
+    let restarts = scenario.actions.iter().find_map(|timed| match timed.action {
+        Action::RestartOnResize(resource) => {
             Some(format!("resizePolicy: [{{resourceName: {resource}, restartPolicy: RestartContainer}}], "))
         }
         _ => None,
     });
-    let class = if world.important { "priorityClassName: high, " } else { "" };
-    let mut resources = born();
-    if world.evicts {
-        let wanted = serde_json::to_value(values(world, world.change).containers()["app"]).unwrap();
-        for (section, values) in wanted.as_object().unwrap() {
+    let class = if scenario.high_priority { "priorityClassName: high, " } else { "" };
+    let mut resources = initial_resources();
+    if scenario.template_has_values {
+        let desired = serde_json::to_value(values(scenario, scenario.change).containers()["app"]).unwrap();
+        for (section, values) in desired.as_object().unwrap() {
             for (resource, value) in values.as_object().unwrap() {
                 resources[section][resource] = value.clone();
             }
@@ -172,16 +176,16 @@ fn objects(world: &World) -> String {
          {{matchLabels: {{app: web}}}}, template: {template}}}}}
 "
     );
-    text + &world.parts.iter().filter_map(|part| beside(world, part.what)).collect::<String>()
+    text + &scenario.actions.iter().filter_map(|timed| extra_manifest(scenario, timed.action)).collect::<String>()
 }
 
-/// What there is beside the workload.
-fn beside(world: &World, what: What) -> Option<String> {
-    match what {
-        What::Budget { max_unavailable } => {
-            // Nobody can tell the share of a DaemonSet.
-            let allows = if world.kind == WorkloadKind::DaemonSet {
-                format!("minAvailable: {}", world.replicas.saturating_sub(max_unavailable))
+/// The manifests of the other objects in the namespace.
+fn extra_manifest(scenario: &Scenario, action: Action) -> Option<String> {
+    match action {
+        Action::Budget { max_unavailable } => {
+            // A DaemonSet has no scale subresource, which `maxUnavailable` requires.
+            let allows = if scenario.kind == WorkloadKind::DaemonSet {
+                format!("minAvailable: {}", scenario.replicas.saturating_sub(max_unavailable))
             } else {
                 format!("maxUnavailable: {max_unavailable}")
             };
@@ -192,7 +196,7 @@ fn beside(world: &World, what: What) -> Option<String> {
 "
             ))
         }
-        What::Others { replicas, cpu } => Some(format!(
+        Action::OtherWorkload { replicas, cpu } => Some(format!(
             "---
 {{apiVersion: apps/v1, kind: Deployment, metadata: {{name: other, namespace: {NAMESPACE}}}, spec: {{replicas: \
              {replicas}, selector: {{matchLabels: {{app: other}}}}, template: {{metadata: {{labels: {{app: other}}}}, \
@@ -204,7 +208,7 @@ fn beside(world: &World, what: What) -> Option<String> {
     }
 }
 
-/// The wall clock of one machine, which can be set.
+/// A wall clock that can jump.
 #[derive(Clone, Debug)]
 pub struct WallClock {
     runs: TokioClock,
@@ -227,25 +231,24 @@ impl Clock for WallClock {
     }
 }
 
-/// What a process of the product is started for.
+/// The command that a process runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Errand {
+pub enum Invocation {
     Rollout(&'static str),
     Resume,
     RollBack,
     Abort,
 }
 
-/// What it waits for, as it said last, and when that ends at the latest.
-pub type Waits = Arc<Mutex<Option<(String, Option<Instant>)>>>;
+/// The last reported wait reason and its deadline.
+pub type CurrentWait = Arc<Mutex<Option<(String, Option<Instant>)>>>;
 
-/// What is told of each event.
-pub type Report = Arc<dyn Fn(&Event) + Send + Sync>;
+pub type Reporter = Arc<dyn Fn(&Event) + Send + Sync>;
 
-/// One process of the product.
+/// One kapr process.
 pub struct Actor {
     pub name: String,
-    world: World,
+    scenario: Scenario,
     connection: Connection,
     cluster: KubeCluster,
     store: KubeStore,
@@ -255,17 +258,17 @@ pub struct Actor {
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
     leavers: Leavers<KubeLifecycle>,
     door: Door,
-    pub waits: Waits,
+    pub waits: CurrentWait,
 }
 
 impl Actor {
-    pub fn new(sandbox: &Sandbox, world: &World, clock: &WallClock, number: usize) -> Self {
-        let name = format!("{ACTORS}{number}");
+    pub fn new(sandbox: &Sandbox, scenario: &Scenario, clock: &WallClock, number: usize) -> Self {
+        let name = format!("{ACTOR_PREFIX}{number}");
         let connection = Connection::from_client(sandbox.client(), NAMESPACE);
         let (commands, receiver) = mpsc::unbounded_channel();
         let operator = format!("{name}@test");
         let (cluster, store) = (KubeCluster::new(&connection, &name), KubeStore::new(&connection, &name));
-        if world.in_fleet {
+        if scenario.in_fleet {
             cluster.gather_around(20);
             cluster.gather(NAMESPACE);
             store.gather(NAMESPACE);
@@ -273,7 +276,7 @@ impl Actor {
         Self {
             cluster,
             store,
-            // Not `Holder::new`, which draws a number: the same world twice is the same to the last byte.
+            // `Holder::new` draws a random number, which would make the simulation nondeterministic.
             holder: Holder { identity: format!("{operator}:1:{number}"), operator: operator.clone() },
             clock: clock.clone(),
             commands,
@@ -287,43 +290,42 @@ impl Actor {
                 tell: Arc::new(|_, _| {}),
                 tasks: Mutex::default(),
             },
-            waits: Waits::default(),
-            world: world.clone(),
+            waits: CurrentWait::default(),
+            scenario: scenario.clone(),
             name,
             connection,
         }
     }
 
-    /// The process is gone, and with it what it did beside the run.
-    pub fn die(&self) {
+    /// Aborts the background tasks of a killed process.
+    pub fn kill(&self) {
         for (_, task) in std::mem::take(&mut *self.leavers.tasks.lock().unwrap()) {
             task.abort();
         }
     }
 
-    /// Does what the command of that name does, after its questions.
-    pub async fn act(&self, errand: Errand, report: Report) -> Result<RunResult, Failed<String>> {
+    /// Runs the command as with `--yes --supersede`.
+    pub async fn act(&self, invocation: Invocation, report: Reporter) -> Result<RunResult, Failed<String>> {
         let engine = |error: kapr::cluster::ClusterError| Failed::Engine(error.into());
-        let workload = self.cluster.workload(&reference(&self.world)).await.map_err(engine)?;
+        let workload = self.cluster.workload(&reference(&self.scenario)).await.map_err(engine)?;
         let Some(workload) = workload else { return Err(Failed::Declined("there is no workload".to_owned())) };
         let stored = self.store.read(&Subject::of(&workload)).await.map_err(|error| Failed::Engine(error.into()))?;
-        // With `--yes --supersede`, where somebody may be at work.
         let supersede = stored.record.active().map(|run| run.started.revision.clone());
-        let known = matches!(errand, Errand::Rollout(_)).then_some(stored);
+        let known = matches!(invocation, Invocation::Rollout(_)).then_some(stored);
         let by = self.holder.operator.clone();
         let mut first = None;
-        let decide: Decide<'_, String> = match errand {
-            Errand::Rollout(text) => {
-                let (start, reference) = (self.ask(text).await?, reference(&self.world));
+        let decide: Decide<'_, String> = match invocation {
+            Invocation::Rollout(text) => {
+                let (start, reference) = (self.ask(text).await?, reference(&self.scenario));
                 Box::new(move |record, _| {
                     first_entries(record, &reference, &start).map_err(|objection| objection.to_string())
                 })
             }
-            Errand::Resume => Box::new(|record, _| match record.active() {
+            Invocation::Resume => Box::new(|record, _| match record.active() {
                 Some(_) => Ok(Vec::new()),
                 None => Err("nothing to resume".to_owned()),
             }),
-            Errand::RollBack => {
+            Invocation::RollBack => {
                 first = Some(Command::RollBack { by: by.clone() });
                 Box::new(move |record, _| {
                     let run = record.run.as_ref().ok_or("no run")?;
@@ -334,7 +336,7 @@ impl Actor {
                     Ok(if run.is_ended() { vec![Entry::RollbackStarted { cause, keeps: false }] } else { Vec::new() })
                 })
             }
-            Errand::Abort => {
+            Invocation::Abort => {
                 first = Some(Command::Abort { by });
                 Box::new(|record, _| record.active().map(|_| Vec::new()).ok_or_else(|| "nothing to abort".to_owned()))
             }
@@ -348,7 +350,7 @@ impl Actor {
             store: &self.store,
             clock: &self.clock,
             holder: &self.holder,
-            server_minor: self.world.minor,
+            server_minor: self.scenario.minor,
             context: None,
         };
         let commands = self.receiver.lock().unwrap().take().expect("an actor acts once");
@@ -363,11 +365,12 @@ impl Actor {
         result
     }
 
-    /// What the command asks before a run, and whether it begins one.
+    /// Runs preflight for a rollout.
     async fn ask(&self, text: &str) -> Result<RunStarted, Failed<String>> {
-        let recommendation = values(&self.world, text);
-        let decided = Decided { recommendation, policy: self.world.policy.clone(), origin: "--set".to_owned() };
-        let version = ServerVersion { major: 1, minor: self.world.minor, git: format!("v1.{}.0", self.world.minor) };
+        let recommendation = values(&self.scenario, text);
+        let decided = Decided { recommendation, policy: self.scenario.policy.clone(), origin: "--set".to_owned() };
+        let version =
+            ServerVersion { major: 1, minor: self.scenario.minor, git: format!("v1.{}.0", self.scenario.minor) };
         let before = Before {
             connection: &self.connection,
             cluster: &self.cluster,
@@ -389,7 +392,7 @@ impl Actor {
                 return Err(Failed::Engine(ClusterError::Unknown { operation, reason }.into()));
             }
         };
-        match facts.objections(&decided).into_iter().next().filter(|_| self.world.heeds) {
+        match facts.objections(&decided).into_iter().next().filter(|_| self.scenario.enforces_preflight) {
             Some(objection) => Err(Failed::Declined(objection.to_string())),
             None => Ok(facts.start(&decided, None, "test")),
         }

@@ -1,4 +1,4 @@
-//! What becomes of the product's requests: the weather of the API server, and the end of a process at one of its writes.
+//! Fault injection for kapr's requests: API faults, and killing a process at one of its writes.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -7,100 +7,100 @@ use kapr::sandbox::{Failure, Fault, Phase, Seen};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::checker::Checker;
 use crate::dice::Dice;
-use crate::checker::Witness;
-use crate::scenario::Weather;
+use crate::scenario::ApiFault;
 
-/// A process dies at one of its writes.
-struct Doom {
+struct KillPoint {
     name: String,
-    /// So many writes from now.
+    /// Writes remaining until the kill.
     writes: usize,
     after: bool,
-    /// The request at which it dies.
+    /// The number of the request at which the process is killed.
     at: Option<u64>,
     is_dead: bool,
 }
 
-pub struct Sky {
+pub struct FaultInjector {
     seed: u64,
-    witness: Arc<Mutex<Witness>>,
-    spells: Mutex<Vec<(Weather, Instant)>>,
-    doom: Mutex<Option<Doom>>,
-    died: Notify,
+    checker: Arc<Mutex<Checker>>,
+    active: Mutex<Vec<(ApiFault, Instant)>>,
+    kill_point: Mutex<Option<KillPoint>>,
+    on_kill: Notify,
 }
 
-impl Sky {
-    pub fn new(seed: u64, witness: Arc<Mutex<Witness>>) -> Self {
-        Self { seed, witness, spells: Mutex::default(), doom: Mutex::default(), died: Notify::new() }
+impl FaultInjector {
+    pub fn new(seed: u64, checker: Arc<Mutex<Checker>>) -> Self {
+        Self { seed, checker, active: Mutex::default(), kill_point: Mutex::default(), on_kill: Notify::new() }
     }
 
-    pub fn turns(&self, weather: Weather, lasts: Duration) {
-        self.spells.lock().unwrap().push((weather, Instant::now() + lasts));
+    pub fn inject(&self, api_fault: ApiFault, duration: Duration) {
+        self.active.lock().unwrap().push((api_fault, Instant::now() + duration));
     }
 
-    pub fn dooms_at(&self, name: &str, writes: usize, after: bool) {
-        *self.doom.lock().unwrap() = Some(Doom { name: name.to_owned(), writes, after, at: None, is_dead: false });
+    pub fn kill_at(&self, name: &str, writes: usize, after: bool) {
+        *self.kill_point.lock().unwrap() =
+            Some(KillPoint { name: name.to_owned(), writes, after, at: None, is_dead: false });
     }
 
-    /// Comes back when a process has died.
-    pub async fn dooms(&self) {
-        self.died.notified().await;
+    /// Resolves when a kill point is reached.
+    pub async fn killed(&self) {
+        self.on_kill.notified().await;
     }
 
-    /// Who it was.
-    pub fn doomed(&self) -> Option<String> {
-        self.doom.lock().unwrap().take_if(|doom| doom.is_dead).map(|doom| doom.name)
+    /// The name of the killed process.
+    pub fn take_killed(&self) -> Option<String> {
+        self.kill_point.lock().unwrap().take_if(|kill_point| kill_point.is_dead).map(|kill_point| kill_point.name)
     }
 
-    pub fn meets(&self, phase: Phase, seen: &Seen) -> Fault {
+    pub fn intercept(&self, phase: Phase, seen: &Seen) -> Fault {
         if seen.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
         if matches!(phase, Phase::After(200..300)) && seen.is_write() && seen.path.ends_with("/eviction") {
             let pod = seen.path.rsplit('/').nth(1).unwrap_or_default();
-            self.witness.lock().unwrap().evicts(pod);
+            self.checker.lock().unwrap().on_eviction(pod);
         }
-        if self.kills(phase, seen) {
-            self.died.notify_one();
+        if self.is_kill_point(phase, seen) {
+            self.on_kill.notify_one();
             return Fault::Hang;
         }
         let now = Instant::now();
-        let spells = self.spells.lock().unwrap();
-        let weather = spells.iter().filter(|(_, until)| now < *until).map(|(weather, _)| *weather).next_back();
-        weather.map_or(Fault::None, |weather| self.fault(weather, phase, seen))
+        let active = self.active.lock().unwrap();
+        let api_fault = active.iter().filter(|(_, until)| now < *until).map(|(api_fault, _)| *api_fault).next_back();
+        api_fault.map_or(Fault::None, |api_fault| self.fault(api_fault, phase, seen))
     }
 
-    fn kills(&self, phase: Phase, seen: &Seen) -> bool {
-        let mut doom = self.doom.lock().unwrap();
-        let Some(doom) = doom.as_mut().filter(|doom| !doom.is_dead) else { return false };
-        let name = format!("fieldManager={}", doom.name);
+    fn is_kill_point(&self, phase: Phase, seen: &Seen) -> bool {
+        let mut kill_point = self.kill_point.lock().unwrap();
+        let Some(kill_point) = kill_point.as_mut().filter(|kill_point| !kill_point.is_dead) else { return false };
+        let name = format!("fieldManager={}", kill_point.name);
         if phase == Phase::Before && seen.is_write() && seen.query.split('&').any(|pair| pair == name) {
-            doom.writes = doom.writes.saturating_sub(1);
-            if doom.writes == 0 {
-                doom.at.get_or_insert(seen.number);
+            kill_point.writes = kill_point.writes.saturating_sub(1);
+            if kill_point.writes == 0 {
+                kill_point.at.get_or_insert(seen.number);
             }
         }
-        doom.is_dead = doom.at == Some(seen.number) && doom.after == (phase != Phase::Before);
-        doom.is_dead
+        kill_point.is_dead = kill_point.at == Some(seen.number) && kill_point.after == (phase != Phase::Before);
+        kill_point.is_dead
     }
 
-    /// The same request meets the same fault in every play of the world.
-    fn fault(&self, weather: Weather, phase: Phase, seen: &Seen) -> Fault {
+    /// Deterministic: the fault depends only on the seed and the request number.
+    fn fault(&self, api_fault: ApiFault, phase: Phase, seen: &Seen) -> Fault {
         let before = phase == Phase::Before;
         let mut dice = Dice(self.seed ^ (seen.number << 8) ^ u64::from(before));
         dice.roll(2);
-        match weather {
-            Weather::Silent => Fault::Hang,
-            Weather::Late if before => Fault::Delay(Duration::from_millis(dice.roll(3000))),
-            Weather::LosesAnswers if dice.roll(3) == 0 => Fault::Drop,
-            Weather::Errors if before => match dice.roll(6) {
+        match api_fault {
+            ApiFault::Hang => Fault::Hang,
+            ApiFault::Latency if before => Fault::Delay(Duration::from_millis(dice.roll(3000))),
+            ApiFault::DroppedResponses if dice.roll(3) == 0 => Fault::Drop,
+            ApiFault::Errors if before => match dice.roll(6) {
                 0 => Fault::Answer(Failure::new(500, "InternalError", "etcdserver: request timed out")),
                 1 => Fault::Answer(Failure::new(429, "TooManyRequests", "please try again later").retry_after(1)),
                 2 => Fault::Answer(Failure::new(503, "ServiceUnavailable", "apiserver is shutting down")),
                 _ => Fault::None,
             },
-            Weather::Late | Weather::LosesAnswers | Weather::Errors => Fault::None,
+            ApiFault::Latency | ApiFault::DroppedResponses | ApiFault::Errors => Fault::None,
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The laws, each once in words, and those that are held against the end of a run. The others stand where they are seen
-//! to be broken: `witness.rs` for every change, `play.rs` for waits.
+//! The invariants, and the checks that run when a run ends. `checker.rs` checks every object change, and
+//! `simulation.rs` checks waits.
 
 use std::time::Duration;
 
@@ -8,126 +8,142 @@ use kapr::core::rollout::outcome::{Conclusion, Ending, PodResult, RunResult};
 use kapr::core::share::Share;
 use serde_json::Value;
 
-use crate::checker::{Pod, Run, Witness, difference};
-use crate::scenario::{Nature, Weather, What, World};
+use crate::checker::{Checker, Pod, Run, difference};
+use crate::scenario::{Action, ApiFault, Behavior, Scenario};
 
-/// What somebody else did so shortly before the end cannot be known at the end.
-const NEWS_TAKE: Duration = Duration::from_secs(3);
+/// An external change this shortly before the end of a run may not have been observed by it.
+const OBSERVATION_LAG: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Law {
+pub enum Invariant {
     Share,
     Unavailable,
     Budget,
-    OthersStay,
-    Intent,
+    NoPreemption,
+    IntentRecorded,
     Restored,
-    NothingAskedStays,
-    Ends,
-    WaitsEnd,
+    NoPendingResize,
+    Terminates,
+    WaitDeadline,
     Validated,
     Denial,
-    SameEnd,
+    SameResult,
     NoPanic,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Broken {
-    pub law: Law,
-    pub words: String,
+pub struct Violation {
+    pub invariant: Invariant,
+    pub message: String,
 }
 
-impl Law {
-    pub const fn words(self) -> &'static str {
+impl Invariant {
+    pub const fn description(self) -> &'static str {
         match self {
-            Self::Share => "no more pods are touched than the step allows",
-            Self::Unavailable => "no more pods are away because of us than --max-unavailable",
-            Self::Budget => "no pod restarts because of us that a PodDisruptionBudget keeps",
-            Self::OthersStay => "nobody else's pod leaves because of us",
-            Self::Intent => "a pod is patched only after the record names it",
-            Self::Restored => "after a rollback each pod has exactly what it had, or is named with a reason",
-            Self::NothingAskedStays => "no pod asks for a value that it was not given when a run has ended",
-            Self::Ends => "a run ends, or waits for something that it names and that can still happen",
-            Self::WaitsEnd => "no wait lasts longer than it says",
-            Self::Validated => "validated means that every pod has the values, and exit code 8 names the others",
-            Self::Denial => "a revision is denied only for what the change explains",
-            Self::SameEnd => "a run that was interrupted ends like one that was not",
+            Self::Share => "no more pods are resized than the step allows",
+            Self::Unavailable => "kapr makes no more pods unavailable than --max-unavailable",
+            Self::Budget => "kapr restarts no pod in violation of a PodDisruptionBudget",
+            Self::NoPreemption => "no pod of another workload is preempted",
+            Self::IntentRecorded => "a pod is patched only after the record lists it",
+            Self::Restored => "after a rollback each pod has its old values, or is reported with a reason",
+            Self::NoPendingResize => "no resize is left pending when a run ends",
+            Self::Terminates => "a run ends, or reports what it is waiting for",
+            Self::WaitDeadline => "no wait exceeds its reported deadline",
+            Self::Validated => "after validation every pod has the values, or is reported with exit code 8",
+            Self::Denial => "a revision is denied only for a failure that it can have caused",
+            Self::SameResult => "an interrupted run has the same result as an uninterrupted one",
             Self::NoPanic => "nothing panics",
         }
     }
 }
 
-/// Whether the change can be at fault for this in such a world. `killed_after`: a pod ran out of memory with the new values.
-pub fn explains(world: &World, cause: &str, killed_after: bool) -> bool {
-    let nature = |is: fn(&Nature) -> bool| world.has(|what| matches!(what, What::Behaves(nature) if is(nature)));
-    let silent = world.has(|what| matches!(what, What::NodeSilent { .. }));
-    let restarts = world.has(|what| matches!(what, What::Restarts(_)));
+/// Whether the new values can have caused this failure. `oom_killed_at_target`: a pod was OOM-killed at the new values.
+pub fn can_cause(scenario: &Scenario, cause: &str, oom_killed_at_target: bool) -> bool {
+    let behavior = |is: fn(&Behavior) -> bool| {
+        scenario.has(|action| matches!(action, Action::PodBehavior(behavior) if is(behavior)))
+    };
+    let silent = scenario.has(|action| matches!(action, Action::StopKubelet { .. }));
+    let restarts = scenario.has(|action| matches!(action, Action::RestartOnResize(_)));
     match cause {
         "Infeasible" | "DeferredTooLong" => true,
-        "Refused" => world.has(|what| matches!(what, What::CpuFloor)),
-        "NotReplaced" => world.policy.evicts(),
-        "ResizeFailed" => world.has(|what| matches!(what, What::Uses(_))),
+        "Refused" => scenario.has(|action| matches!(action, Action::CpuFloor)),
+        "NotReplaced" => scenario.policy.evicts(),
+        "ResizeFailed" => scenario.has(|action| matches!(action, Action::MemoryUsage(_))),
         "ResizeTimeout" => {
             silent
-                || nature(|n| matches!(n, Nature::SlowKubelet(_) | Nature::Deaf | Nature::Stubborn | Nature::Diverges))
-                || world.has(|what| matches!(what, What::Uses(_)))
+                || behavior(|n| {
+                    matches!(
+                        n,
+                        Behavior::SlowKubelet(_)
+                            | Behavior::IgnoresResize
+                            | Behavior::NeverActuates
+                            | Behavior::Diverges
+                    )
+                })
+                || scenario.has(|action| matches!(action, Action::MemoryUsage(_)))
         }
-        "Diverged" => nature(|n| matches!(n, Nature::Diverges)),
+        "Diverged" => behavior(|n| matches!(n, Behavior::Diverges)),
         "NotReady" => {
-            silent || restarts || nature(|n| matches!(n, Nature::UnreadyAfterResize | Nature::CrashesAfterResize))
+            silent || restarts || behavior(|n| matches!(n, Behavior::UnreadyAfterResize | Behavior::CrashesAfterResize))
         }
-        // A kill that came before the change had reached the pod says nothing about it.
-        "Unhealthy" => killed_after || nature(|n| matches!(n, Nature::CrashesAfterResize)),
+        // An OOM kill before the resize reached the pod is unrelated.
+        "Unhealthy" => oom_killed_at_target || behavior(|n| matches!(n, Behavior::CrashesAfterResize)),
         _ => false,
     }
 }
 
-/// Holds what is there against what the result says, in the moment in which a run has ended.
-pub fn judge_end(witness: &mut Witness, world: &World, result: &RunResult) {
+/// Compares the result with the cluster at the moment the run ends.
+pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult) {
     let Conclusion::Ended(ending) = &result.conclusion else { return };
-    let Some(run) = witness.run.clone() else { return };
-    let calm = |pod: &Pod| pod.edited.is_none_or(|at| at.elapsed() > NEWS_TAKE + world.darkness());
-    let pods = witness.ours().into_iter().map(|(uid, pod)| (uid.clone(), pod.clone())).collect::<Vec<_>>();
-    let named = |uid: &str| result.pods.iter().find(|pod| &*pod.uid == uid).filter(|pod| is_a_reason(pod));
-    let calm = pods.iter().filter(|(_, pod)| calm(pod)).collect::<Vec<_>>();
-    let mut broken = Vec::new();
-    for (uid, pod) in &calm {
-        let touched = run.before.contains_key(uid);
-        // Where status never shows what was given, only a value that nobody wanted tells something.
-        let is_wanted = || run.before.get(uid).is_some_and(|before| is_of(&pod.asks, before, &run.target));
-        let tells = !world.has(|what| matches!(what, What::Behaves(Nature::Diverges))) || !is_wanted();
-        if touched && pod.by_us && pod.withheld && pod.asks != pod.has && tells {
-            let words = format!("{}: has and asks for {}", pod.name, difference(&pod.has, &pod.asks));
-            broken.push((Law::NothingAskedStays, words));
+    let Some(run) = checker.run.clone() else { return };
+    let undisturbed =
+        |pod: &Pod| pod.resized_externally.is_none_or(|at| at.elapsed() > OBSERVATION_LAG + scenario.blackout());
+    let pods = checker.owned().into_iter().map(|(uid, pod)| (uid.clone(), pod.clone())).collect::<Vec<_>>();
+    let named = |uid: &str| result.pods.iter().find(|pod| &*pod.uid == uid).filter(|pod| reports_problem(pod));
+    let undisturbed = pods.iter().filter(|(_, pod)| undisturbed(pod)).collect::<Vec<_>>();
+    let mut violations = Vec::new();
+    for (uid, pod) in &undisturbed {
+        let resized = run.before.contains_key(uid);
+        // If status never converges, only a value that is neither the baseline nor the target is an error.
+        let is_wanted = || run.before.get(uid).is_some_and(|before| is_mix_of(&pod.spec, before, &run.target));
+        let is_meaningful =
+            !scenario.has(|action| matches!(action, Action::PodBehavior(Behavior::Diverges))) || !is_wanted();
+        if resized && pod.resized_by_kapr && pod.resize_pending && pod.spec != pod.status && is_meaningful {
+            let message = format!("{}: status and spec differ: {}", pod.name, difference(&pod.status, &pod.spec));
+            violations.push((Invariant::NoPendingResize, message));
         }
     }
     match ending {
         Ending::RolledBack { .. } | Ending::RollbackIncomplete { .. } => {
-            for (uid, pod) in &calm {
+            for (uid, pod) in &undisturbed {
                 let Some(before) = run.before.get(uid) else { continue };
-                if (*before != pod.asks || *before != pod.has) && named(uid).is_none() {
-                    let other = if *before == pod.asks { &pod.has } else { &pod.asks };
-                    let words = format!("{}: before and now {}", pod.name, difference(before, other));
-                    broken.push((Law::Restored, words));
+                if (*before != pod.spec || *before != pod.status) && named(uid).is_none() {
+                    let other = if *before == pod.spec { &pod.status } else { &pod.spec };
+                    let message = format!("{}: before and now {}", pod.name, difference(before, other));
+                    violations.push((Invariant::Restored, message));
                 }
             }
         }
         Ending::ValidatedWithoutPersistence | Ending::ValidatedAwaitingPersistence | Ending::Persisted => {
-            let gone = |pod: &&Pod| pod.ours && !pod.there && pod.changed.elapsed() <= NEWS_TAKE + world.darkness();
-            let gone = witness.pods.values().filter(gone).count();
+            let gone =
+                |pod: &&Pod| pod.owned && !pod.live && pod.changed.elapsed() <= OBSERVATION_LAG + scenario.blackout();
+            let gone = checker.pods.values().filter(gone).count();
             let ready = pods.iter().filter(|(_, pod)| pod.ready).count();
-            broken.extend(judge_validated(&run, &calm, (ready, gone), result).map(|words| (Law::Validated, words)));
+            violations.extend(
+                check_validated(&run, &undisturbed, (ready, gone), result)
+                    .map(|message| (Invariant::Validated, message)),
+            );
         }
         Ending::Aborted { .. } | Ending::Superseded { .. } => {}
     }
-    for (law, words) in broken {
-        witness.breaks(law, words);
+    for (invariant, message) in violations {
+        checker.violate(invariant, message);
     }
 }
 
-/// Every ready pod has the values, as many as the last step wants, or is named. Of all pods so many are `ready`, and so many
-/// went just now.
-fn judge_validated(
+/// The ready pods that the last step covers have the values, or are reported. `gone` counts pods that were deleted just
+/// now.
+fn check_validated(
     run: &Run,
     pods: &[&(String, Pod)],
     (ready, gone): (usize, usize),
@@ -135,11 +151,12 @@ fn judge_validated(
 ) -> Option<String> {
     let known = pods
         .iter()
-        .filter(|(_, pod)| pod.ready && pod.ready_since.is_some_and(|since| since.elapsed() > 2 * NEWS_TAKE));
-    let lacks = known.filter(|(_, pod)| !holds(&pod.has, &run.target)).collect::<Vec<_>>();
+        .filter(|(_, pod)| pod.ready && pod.ready_since.is_some_and(|since| since.elapsed() > 2 * OBSERVATION_LAG));
+    let lacks = known.filter(|(_, pod)| !contains(&pod.status, &run.target)).collect::<Vec<_>>();
     let share = run.steps.last().copied().unwrap_or(Share::Percent(100));
     let left_out = ready - share.of(ready) + gone;
-    let named = |uid: &str| result.exit_code == 8 && result.pods.iter().any(|pod| &*pod.uid == uid && is_a_reason(pod));
+    let named =
+        |uid: &str| result.exit_code == 8 && result.pods.iter().any(|pod| &*pod.uid == uid && reports_problem(pod));
     let silent = lacks.iter().filter(|(uid, _)| !named(uid)).map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
     (silent.len() > left_out).then(|| {
         let exit = result.exit_code;
@@ -147,29 +164,29 @@ fn judge_validated(
     })
 }
 
-/// Each value is one of the first block or of the second.
-fn is_of(asks: &Value, one: &Value, other: &Value) -> bool {
-    let keys = ["requests", "limits"].into_iter().flat_map(|part| ["cpu", "memory"].map(|resource| (part, resource)));
-    keys.into_iter().all(|(part, resource)| {
-        let value = &asks[part][resource];
-        *value == one[part][resource] || *value == other[part][resource]
+/// Whether each value in `spec` comes from one of the two blocks.
+fn is_mix_of(spec: &Value, one: &Value, other: &Value) -> bool {
+    let keys = ["requests", "limits"].into_iter().flat_map(|step| ["cpu", "memory"].map(|resource| (step, resource)));
+    keys.into_iter().all(|(step, resource)| {
+        let value = &spec[step][resource];
+        *value == one[step][resource] || *value == other[step][resource]
     })
 }
 
-pub fn holds(has: &Value, target: &Value) -> bool {
+pub fn contains(actual: &Value, target: &Value) -> bool {
     ["requests", "limits"].into_iter().all(|section| {
-        let wanted = target[section].as_object().into_iter().flatten();
-        wanted.into_iter().all(|(resource, value)| has[section][resource] == *value)
+        let desired = target[section].as_object().into_iter().flatten();
+        desired.into_iter().all(|(resource, value)| actual[section][resource] == *value)
     })
 }
 
-/// The result says of this pod that it is not as it should be.
-fn is_a_reason(pod: &PodResult) -> bool {
+/// Whether the result reports a problem with this pod.
+fn reports_problem(pod: &PodResult) -> bool {
     !matches!(pod.state, PodState::Ready | PodState::Restored | PodState::Chosen)
 }
 
-/// How much longer than promised a wait may last in such a world.
-pub fn patience(world: &World) -> Duration {
-    let silent = world.has(|what| matches!(what, What::Weather(Weather::Silent | Weather::Errors, _)));
-    Duration::from_secs(if silent { 40 } else { 10 }) + world.darkness()
+/// How far a wait may exceed its reported deadline in this scenario.
+pub fn wait_tolerance(scenario: &Scenario) -> Duration {
+    let silent = scenario.has(|action| matches!(action, Action::ApiFault(ApiFault::Hang | ApiFault::Errors, _)));
+    Duration::from_secs(if silent { 40 } else { 10 }) + scenario.blackout()
 }

@@ -1,56 +1,66 @@
-//! Random worlds: everything that can happen to a run and around it, at random moments, held against the laws of
-//! `laws.rs`. How to play more of them, or one: CONTRIBUTING.md.
+//! A deterministic simulator: runs kapr against the sandbox in random scenarios and checks the invariants of
+//! `invariants.rs`. See "Simulator" in CONTRIBUTING.md.
 
+#[cfg(test)]
+mod checker;
 #[cfg(test)]
 #[path = "../it/dice.rs"]
 mod dice;
 #[cfg(test)]
-mod invariants;
-#[cfg(test)]
-mod simulation;
-#[cfg(test)]
-mod shrink;
+mod environment;
 #[cfg(test)]
 mod faults;
 #[cfg(test)]
-mod environment;
-#[cfg(test)]
-mod verdict;
-#[cfg(test)]
-mod checker;
+mod invariants;
 #[cfg(test)]
 mod scenario;
+#[cfg(test)]
+mod shrink;
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod verdict;
 
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
+    use std::path::Path;
     use std::sync::Mutex;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use crate::invariants::Law;
-    use crate::shrink::{shrink, tell};
-    use crate::verdict::trial;
-    use crate::scenario::World;
+    use crate::invariants::Invariant;
+    use crate::scenario::Scenario;
+    use crate::shrink::{format_trace, shrink};
+    use crate::verdict::evaluate;
 
-    const WORLDS: u64 = 500;
-    const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/regressions");
+    const DEFAULT_SEEDS: u64 = 500;
+    const REGRESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/regressions");
 
-    fn setting(name: &str) -> Option<u64> {
+    fn env_number(name: &str) -> Option<u64> {
         std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
     }
 
-    /// The seeds in which a law was broken, by law.
-    fn play_all(first: u64, count: u64) -> BTreeMap<Law, Vec<u64>> {
-        let (next, found) = (AtomicU64::new(first), Mutex::new(BTreeMap::<Law, Vec<u64>>::new()));
+    fn load(file: &Path) -> Scenario {
+        // A scenario borrows `'static` strings.
+        let text: &'static str = std::fs::read_to_string(file).unwrap().leak();
+        serde_json::from_str(text).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+    }
+
+    /// The failing seeds, by invariant.
+    fn evaluate_all(first: u64, count: u64) -> BTreeMap<Invariant, Vec<u64>> {
+        let (next, found) = (AtomicU64::new(first), Mutex::new(BTreeMap::<Invariant, Vec<u64>>::new()));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         std::thread::scope(|scope| {
             for _ in 0..cores {
                 scope.spawn(|| {
                     while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|s| *s < first + count) {
-                        let laws =
-                            trial(&World::of(seed)).broken.iter().map(|broken| broken.law).collect::<BTreeSet<_>>();
-                        for law in laws {
-                            found.lock().unwrap().entry(law).or_default().push(seed);
+                        let invariants = evaluate(&Scenario::of(seed))
+                            .violations
+                            .iter()
+                            .map(|violation| violation.invariant)
+                            .collect::<BTreeSet<_>>();
+                        for invariant in invariants {
+                            found.lock().unwrap().entry(invariant).or_default().push(seed);
                         }
                     }
                 });
@@ -64,57 +74,55 @@ mod tests {
     }
 
     #[test]
-    fn every_law_holds_in_every_world() {
-        if let Some(seed) = setting("WORLD") {
-            let world = World::of(seed);
-            let trial = trial(&world);
-            println!("{world}");
-            for (at, line) in &trial.story {
+    fn invariants_hold_in_random_scenarios() {
+        let file = std::env::var_os("SCENARIO").map(|file| load(Path::new(&file)));
+        if let Some(scenario) = file.or_else(|| env_number("SEED").map(Scenario::of)) {
+            let verdict = evaluate(&scenario);
+            println!("{scenario}");
+            for (at, line) in &verdict.trace {
                 println!("  {:7.2} s  {line}", at.as_secs_f64());
             }
-            assert!(trial.broken.is_empty(), "seed {seed}: {:#?}", trial.broken);
+            assert!(verdict.violations.is_empty(), "{:#?}", verdict.violations);
             return;
         }
-        let (first, count) = (setting("FIRST_WORLD").unwrap_or(1), setting("WORLDS").unwrap_or(WORLDS));
-        let begun = std::time::Instant::now();
-        let found = play_all(first, count);
-        let broken = found.values().flatten().collect::<BTreeSet<_>>().len();
-        for (law, seeds) in &found {
-            println!("{} worlds: {}: {seeds:?}", seeds.len(), law.words());
+        let (first, count) = (env_number("FIRST_SEED").unwrap_or(1), env_number("SEEDS").unwrap_or(DEFAULT_SEEDS));
+        let started = std::time::Instant::now();
+        let found = evaluate_all(first, count);
+        let violations = found.values().flatten().collect::<BTreeSet<_>>().len();
+        for (invariant, seeds) in &found {
+            println!("{} scenarios: {}: {seeds:?}", seeds.len(), invariant.description());
         }
-        // One story for each law, or as many as are wanted, reduced.
-        let stories = setting("STORIES").and_then(|n| usize::try_from(n).ok()).unwrap_or(1);
-        for (law, seed) in found.iter().flat_map(|(law, seeds)| seeds.iter().take(stories).map(move |seed| (law, seed)))
+        let traces = env_number("TRACES").and_then(|n| usize::try_from(n).ok()).unwrap_or(1);
+        for (invariant, seed) in
+            found.iter().flat_map(|(invariant, seeds)| seeds.iter().take(traces).map(move |seed| (invariant, seed)))
         {
-            let small = shrink(&World::of(*seed), *law);
-            println!("\n{}", tell(&small, &trial(&small), *law));
+            let minimal = shrink(&Scenario::of(*seed), *invariant);
+            println!("\n{}", format_trace(&minimal, &evaluate(&minimal), *invariant));
             println!("to keep it as a test, write this to tests/simulator/regressions/NAME.json:");
-            println!("{}", serde_json::to_string(&small).unwrap());
+            println!("{}", serde_json::to_string(&minimal).unwrap());
         }
-        println!("{count} worlds from seed {first} on in {:.1?}, laws broken in {broken}", begun.elapsed());
-        assert_eq!(broken, 0, "laws were broken");
+        println!("{count} scenarios from seed {first} in {:.1?}, {violations} with violations", started.elapsed());
+        assert_eq!(violations, 0, "invariants were violated");
     }
 
-    /// Worlds in which a law was broken once, each reduced to what it took.
+    /// Minimized scenarios that once violated an invariant.
     #[test]
-    fn no_law_is_broken_again() {
-        let mut files = std::fs::read_dir(KEPT).unwrap().map(|file| file.unwrap().path()).collect::<Vec<_>>();
+    fn invariants_hold_in_regression_scenarios() {
+        let mut files = std::fs::read_dir(REGRESSIONS).unwrap().map(|file| file.unwrap().path()).collect::<Vec<_>>();
         files.sort();
         assert!(!files.is_empty());
         for file in files {
-            // A world has words of its program's life.
-            let text: &'static str = Box::leak(std::fs::read_to_string(&file).unwrap().into_boxed_str());
-            let world = serde_json::from_str::<World>(text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
-            let broken = trial(&world).broken;
-            assert!(broken.is_empty(), "{}: {broken:#?}\n{world}", file.display());
+            let scenario = load(&file);
+            let violations = evaluate(&scenario).violations;
+            assert!(violations.is_empty(), "{}: {violations:#?}\n{scenario}", file.display());
         }
     }
 
     #[test]
-    fn the_same_seed_tells_the_same_story_twice() {
+    fn a_seed_is_deterministic() {
         for seed in 1..=20 {
-            let world = World::of(seed);
-            assert_eq!(trial(&world), trial(&world), "seed {seed}");
+            let scenario = Scenario::of(seed);
+            assert_eq!(evaluate(&scenario), evaluate(&scenario), "seed {seed}");
         }
     }
 }

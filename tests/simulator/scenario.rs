@@ -1,5 +1,5 @@
-//! A world from a seed: what the cluster is like, what is to be validated and how, and everything that happens meanwhile.
-//! Pure data; the same seed gives the same world.
+//! A scenario generated from a seed: the cluster, the rollout, and the events during it. Serde aliases read files with
+//! earlier names.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::dice::Dice;
 
-/// What every pod of the workload is born with.
-pub const BORN: [(&str, &str, &str); 3] =
+/// The resources in the pod template.
+pub const INITIAL_RESOURCES: [(&str, &str, &str); 3] =
     [("requests", "cpu", "100m"), ("requests", "memory", "64Mi"), ("limits", "memory", "128Mi")];
 
-/// What a run brings to the pods, as `--set` takes it: more, less, or something that can fail.
+/// `--set` values: increases, decreases, and changes that can fail.
 const CHANGES: [&str; 7] = [
     "app=requests.cpu=150m",
     "app=requests.cpu=150m",
@@ -25,12 +25,12 @@ const CHANGES: [&str; 7] = [
     "app=limits.memory=96Mi",
 ];
 
-/// What a revision that supersedes brings.
-pub const OTHER: &str = "app=requests.cpu=170m";
+/// The values of a superseding rollout.
+pub const SUPERSEDING_CHANGE: &str = "app=requests.cpu=170m";
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
-pub struct World {
+#[expect(clippy::struct_excessive_bools, reason = "each is drawn independently")]
+pub struct Scenario {
     pub seed: u64,
     /// Minor version of Kubernetes.
     pub minor: u32,
@@ -39,88 +39,113 @@ pub struct World {
     pub nodes: usize,
     /// CPU of each node, in millicores.
     pub node_cpu: usize,
-    /// The workload's pods may send others away on 1.38.
-    pub important: bool,
-    /// The template has the new values already, and the pods were set back: what evictions need.
-    pub evicts: bool,
+    /// The workload's pods can preempt others on 1.38.
+    #[serde(alias = "important")]
+    pub high_priority: bool,
+    /// The template already has the new values and the pods do not, as eviction policies require.
+    #[serde(alias = "evicts")]
+    pub template_has_values: bool,
     pub change: &'static str,
     pub policy: Policy,
-    /// What speaks against the run before it begins is heeded. Otherwise it comes as a surprise.
-    pub heeds: bool,
-    /// The run sees the cluster as one of a fleet does: through watches that are shared.
+    /// Preflight errors refuse the run. Otherwise they are ignored, to test the run's own guards.
+    #[serde(alias = "heeds")]
+    pub enforces_preflight: bool,
+    /// The run uses shared watches, as in a fleet.
     #[serde(default)]
     pub in_fleet: bool,
-    /// Each can be left out, and what is left is a world too.
-    pub parts: Vec<Part>,
+    /// Any subset is a valid scenario, which shrinking relies on.
+    #[serde(alias = "parts")]
+    pub actions: Vec<TimedAction>,
 }
 
-/// Something that is so from the beginning (no time), or happens so long after the run began.
+/// An initial condition (`at` is `None`), or an event at that time after the start.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
-pub struct Part {
+pub struct TimedAction {
     pub at: Option<Duration>,
-    pub what: What,
+    #[serde(alias = "what")]
+    pub action: Action,
 }
 
-/// One pod of the workload as it stands in that moment: by its place among those that a run has touched, or among all.
+/// Selects a pod by index, among the resized pods or among all.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Which {
-    pub touched: bool,
-    pub place: usize,
+pub struct PodSelector {
+    #[serde(alias = "touched")]
+    pub resized: bool,
+    #[serde(alias = "place")]
+    pub index: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
-pub enum What {
-    /// A budget over the workload's pods.
+pub enum Action {
+    /// A PodDisruptionBudget for the workload.
     Budget {
         max_unavailable: usize,
     },
     /// Another workload on the same nodes.
-    Others {
+    #[serde(alias = "Others")]
+    OtherWorkload {
         replicas: usize,
         cpu: usize,
     },
-    /// A policy of the cluster raises CPU requests.
+    /// An admission policy raises CPU requests.
     CpuFloor,
-    /// A change of this resource restarts the container.
-    Restarts(&'static str),
-    /// What each pod uses, in MiB.
-    Uses(i64),
-    /// How the pods whose names end like this behave.
-    Behaves(Nature),
+    /// `resizePolicy: RestartContainer` for this resource.
+    #[serde(alias = "Restarts")]
+    RestartOnResize(&'static str),
+    /// Memory usage of each pod, in MiB.
+    #[serde(alias = "Uses")]
+    MemoryUsage(i64),
+    #[serde(alias = "Behaves")]
+    PodBehavior(Behavior),
 
-    Dies(Which),
-    Evicted(Which),
-    KilledForMemory(Which),
-    /// Somebody gives the pod another CPU request.
-    Edited(Which, &'static str),
-    /// Somebody writes another field of its spec, as `kubectl debug` does.
-    Debugged(Which),
-    Scales(usize),
-    TemplateChanges,
-    NodeSilent {
+    #[serde(alias = "Dies")]
+    DeletePod(PodSelector),
+    #[serde(alias = "Evicted")]
+    EvictPod(PodSelector),
+    #[serde(alias = "KilledForMemory")]
+    OomKill(PodSelector),
+    /// An external resize of the CPU request.
+    #[serde(alias = "Edited")]
+    ResizePod(PodSelector, &'static str),
+    /// A change to another field of the pod's spec, as `kubectl debug` makes.
+    #[serde(alias = "Debugged")]
+    DebugPod(PodSelector),
+    #[serde(alias = "Scales")]
+    Scale(usize),
+    #[serde(alias = "TemplateChanges")]
+    ChangeTemplate,
+    #[serde(alias = "NodeSilent")]
+    StopKubelet {
         node: usize,
         seconds: u64,
     },
-    Weather(Weather, u64),
+    #[serde(alias = "Weather")]
+    ApiFault(ApiFault, u64),
 
-    ClockJumps(i64),
-    /// The process is killed at one of its next writes, before it is sent or after it was carried out.
-    KilledAtWrite {
+    #[serde(alias = "ClockJumps")]
+    ClockJump(i64),
+    /// Kills the process at its nth next write, before or after the server applies it.
+    #[serde(alias = "KilledAtWrite")]
+    KillAtWrite {
         write: usize,
         after: bool,
     },
-    StandsStill(u64),
+    #[serde(alias = "StandsStill")]
+    Suspend(u64),
     Signal,
-    /// Somebody else comes, whoever is at work.
-    Comes(Errand),
+    /// Starts another kapr process, even if one is running.
+    #[serde(alias = "Comes")]
+    RunCommand(UserCommand),
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
-pub enum Nature {
+pub enum Behavior {
     SlowKubelet(u64),
-    Deaf,
-    Stubborn,
+    #[serde(alias = "Deaf")]
+    IgnoresResize,
+    #[serde(alias = "Stubborn")]
+    NeverActuates,
     CrashesAfterResize,
     UnreadyAfterResize,
     SlowToBeReady(u64),
@@ -128,40 +153,43 @@ pub enum Nature {
     Diverges,
 }
 
-/// How the API server is for a while.
+/// A temporary fault of the API server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Weather {
-    Late,
+pub enum ApiFault {
+    #[serde(alias = "Late")]
+    Latency,
     Errors,
-    LosesAnswers,
-    Silent,
+    #[serde(alias = "LosesAnswers")]
+    DroppedResponses,
+    #[serde(alias = "Silent")]
+    Hang,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Errand {
+pub enum UserCommand {
     Resume,
     Supersede,
     RollBack,
     Abort,
 }
 
-impl What {
-    /// Whether it happens to the process that works and to nothing else.
-    pub const fn interrupts(&self) -> bool {
+impl Action {
+    /// Whether it affects only the running process.
+    pub const fn is_interruption(&self) -> bool {
         matches!(
             self,
-            Self::ClockJumps(_)
-                | Self::KilledAtWrite { .. }
-                | Self::StandsStill(_)
+            Self::ClockJump(_)
+                | Self::KillAtWrite { .. }
+                | Self::Suspend(_)
                 | Self::Signal
-                | Self::Comes(Errand::Resume)
+                | Self::RunCommand(UserCommand::Resume)
         )
     }
 
-    /// For how long nobody can know what goes on.
-    pub const fn darkness(&self) -> u64 {
+    /// For how many seconds it keeps kapr from observing the cluster.
+    pub const fn blackout(&self) -> u64 {
         match self {
-            Self::Weather(_, seconds) | Self::StandsStill(seconds) => *seconds + 15,
+            Self::ApiFault(_, seconds) | Self::Suspend(seconds) => *seconds + 15,
             _ => 0,
         }
     }
@@ -179,7 +207,7 @@ const fn seconds(number: u64) -> Duration {
     Duration::from_secs(number)
 }
 
-impl World {
+impl Scenario {
     pub fn of(seed: u64) -> Self {
         let dice = &mut Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
         dice.roll(2);
@@ -193,112 +221,110 @@ impl World {
         let kind = pick(dice, &kinds);
         let nodes = number(dice, 1, 4);
         let replicas = if kind == WorkloadKind::DaemonSet { nodes } else { number(dice, 1, 12) };
-        let roomy = dice.roll(2) == 0;
+        let has_spare_capacity = dice.roll(2) == 0;
         let needed = 100 * replicas.div_ceil(nodes);
-        let node_cpu = if roomy { 16_000 } else { needed + number(dice, 0, 6) * 50 };
+        let node_cpu = if has_spare_capacity { 16_000 } else { needed + number(dice, 0, 6) * 50 };
         let change = pick(dice, &CHANGES);
         let evicts = kind != WorkloadKind::DaemonSet && dice.roll(6) == 0;
-        let mut world = Self {
+        let mut scenario = Self {
             seed,
             minor: pick(dice, &[34, 37, 37, 38, 38]),
             kind,
             replicas,
             nodes,
             node_cpu,
-            important: dice.roll(2) == 0,
-            evicts,
+            high_priority: dice.roll(2) == 0,
+            template_has_values: evicts,
             change,
             policy: policy(dice, evicts),
             in_fleet: seed.is_multiple_of(3),
-            heeds: true,
-            parts: Vec::new(),
+            enforces_preflight: true,
+            actions: Vec::new(),
         };
-        world.nature(dice);
-        // Of preemption the plan is the only guard before the first pod.
-        world.heeds = world.minor == 38 || seed.is_multiple_of(2);
-        // One world in four is only interrupted, so that it can be held against the same one without interruptions.
+        scenario.add_initial_conditions(dice);
+        // Only preflight can prevent the first preemption.
+        scenario.enforces_preflight = scenario.minor == 38 || seed.is_multiple_of(2);
+        // One scenario in four has only interruptions, for comparison with an uninterrupted run.
         let only_interrupted = dice.roll(4) == 0;
         for _ in 0..number(dice, 0, 5) {
-            let what = if only_interrupted || dice.roll(3) == 0 { interruption(dice) } else { happening(dice) };
-            if only_interrupted && !what.interrupts() {
+            let action = if only_interrupted || dice.roll(3) == 0 { interruption(dice) } else { cluster_event(dice) };
+            if only_interrupted && !action.is_interruption() {
                 continue;
             }
             let at = Some(Duration::from_millis(dice.roll(60_000)));
-            world.parts.push(Part { at, what });
+            scenario.actions.push(TimedAction { at, action });
         }
-        world.parts.sort_by_key(|part| part.at);
-        world
+        scenario.actions.sort_by_key(|timed| timed.at);
+        scenario
     }
 
-    /// What is so from the beginning.
-    fn nature(&mut self, dice: &mut Dice) {
-        let evicts = self.evicts;
-        let mut add = |what| self.parts.push(Part { at: None, what });
+    fn add_initial_conditions(&mut self, dice: &mut Dice) {
+        let evicts = self.template_has_values;
+        let mut add = |action| self.actions.push(TimedAction { at: None, action });
         if dice.roll(3) == 0 {
-            add(What::Budget { max_unavailable: number(dice, 1, 2) });
+            add(Action::Budget { max_unavailable: number(dice, 1, 2) });
         }
         if dice.roll(3) == 0 {
-            add(What::Others { replicas: number(dice, 1, 4), cpu: number(dice, 1, 4) * 50 });
+            add(Action::OtherWorkload { replicas: number(dice, 1, 4), cpu: number(dice, 1, 4) * 50 });
         }
         if dice.roll(10) == 0 && !evicts {
-            add(What::CpuFloor);
+            add(Action::CpuFloor);
         }
         let restarts = dice.roll(3) == 0;
         if restarts {
-            add(What::Restarts(pick(dice, &["cpu", "memory"])));
+            add(Action::RestartOnResize(pick(dice, &["cpu", "memory"])));
             if dice.roll(2) == 0 {
-                let slow = [Nature::SlowRestart(3), Nature::SlowRestart(15), Nature::SlowKubelet(8)];
-                add(What::Behaves(pick(dice, &slow)));
+                let slow = [Behavior::SlowRestart(3), Behavior::SlowRestart(15), Behavior::SlowKubelet(8)];
+                add(Action::PodBehavior(pick(dice, &slow)));
             }
         }
         if dice.roll(4) == 0 {
-            add(What::Uses(pick(dice, &[90, 100, 110])));
+            add(Action::MemoryUsage(pick(dice, &[90, 100, 110])));
         }
         if dice.roll(3) == 0 {
-            let natures = [
-                Nature::SlowKubelet(5),
-                Nature::SlowKubelet(25),
-                Nature::Deaf,
-                Nature::Stubborn,
-                Nature::CrashesAfterResize,
-                Nature::UnreadyAfterResize,
-                Nature::SlowToBeReady(8),
-                Nature::Diverges,
+            let behaviors = [
+                Behavior::SlowKubelet(5),
+                Behavior::SlowKubelet(25),
+                Behavior::IgnoresResize,
+                Behavior::NeverActuates,
+                Behavior::CrashesAfterResize,
+                Behavior::UnreadyAfterResize,
+                Behavior::SlowToBeReady(8),
+                Behavior::Diverges,
             ];
-            let nature = pick(dice, &natures);
-            // A node that settles on other values than it granted would restart such a container for ever.
-            if !(restarts && nature == Nature::Diverges) {
-                add(What::Behaves(nature));
+            let behavior = pick(dice, &behaviors);
+            // With diverging values, such a container would restart forever.
+            if !(restarts && behavior == Behavior::Diverges) {
+                add(Action::PodBehavior(behavior));
             }
         }
     }
 
-    /// The longest time in which nobody could know what went on.
-    pub fn darkness(&self) -> Duration {
-        seconds(self.parts.iter().map(|part| part.what.darkness()).sum())
+    /// Upper bound on the time in which kapr cannot observe the cluster.
+    pub fn blackout(&self) -> Duration {
+        seconds(self.actions.iter().map(|timed| timed.action.blackout()).sum())
     }
 
-    pub fn has(&self, is: impl Fn(&What) -> bool) -> bool {
-        self.parts.iter().any(|part| is(&part.what))
+    pub fn has(&self, is: impl Fn(&Action) -> bool) -> bool {
+        self.actions.iter().any(|timed| is(&timed.action))
     }
 
     pub fn budget(&self) -> Option<usize> {
-        self.parts.iter().find_map(|part| match part.what {
-            What::Budget { max_unavailable } => Some(max_unavailable),
+        self.actions.iter().find_map(|timed| match timed.action {
+            Action::Budget { max_unavailable } => Some(max_unavailable),
             _ => None,
         })
     }
 
-    /// The kubelets take a little longer than the run waits. Whoever takes a run up waits anew, and sees them come through.
-    pub fn is_on_the_edge(&self) -> bool {
+    /// The kubelets are slightly slower than the timeout. A resumed run restarts the timeout and sees them succeed.
+    pub fn is_timing_sensitive(&self) -> bool {
         let limit = self.policy.resize_timeout.as_secs();
-        self.has(|what| matches!(what, What::Behaves(Nature::SlowKubelet(seconds)) if *seconds >= limit))
+        self.has(|action| matches!(action, Action::PodBehavior(Behavior::SlowKubelet(seconds)) if *seconds >= limit))
     }
 
-    /// Nothing happens but interruptions.
     pub fn is_only_interrupted(&self) -> bool {
-        let mut later = self.parts.iter().filter(|part| part.at.is_some()).peekable();
-        later.peek().is_some() && later.all(|part| part.what.interrupts())
+        let mut later = self.actions.iter().filter(|timed| timed.at.is_some()).peekable();
+        later.peek().is_some() && later.all(|timed| timed.action.is_interruption())
     }
 }
 
@@ -323,54 +349,55 @@ fn policy(dice: &mut Dice, evicts: bool) -> Policy {
     }
 }
 
-fn which(dice: &mut Dice) -> Which {
-    Which { touched: dice.roll(2) == 0, place: number(dice, 0, 11) }
+fn selector(dice: &mut Dice) -> PodSelector {
+    PodSelector { resized: dice.roll(2) == 0, index: number(dice, 0, 11) }
 }
 
-fn happening(dice: &mut Dice) -> What {
+fn cluster_event(dice: &mut Dice) -> Action {
     match dice.roll(12) {
-        0 | 1 => What::Dies(which(dice)),
-        2 => What::Evicted(which(dice)),
-        3 => What::KilledForMemory(which(dice)),
-        4 => What::Edited(which(dice), pick(dice, &["77m", "100m", "200m"])),
-        5 => What::Debugged(which(dice)),
-        6 | 7 => What::Scales(number(dice, 0, 14)),
-        8 => What::TemplateChanges,
-        9 => What::NodeSilent { node: number(dice, 1, 4), seconds: pick(dice, &[10, 30, 90]) },
+        0 | 1 => Action::DeletePod(selector(dice)),
+        2 => Action::EvictPod(selector(dice)),
+        3 => Action::OomKill(selector(dice)),
+        4 => Action::ResizePod(selector(dice), pick(dice, &["77m", "100m", "200m"])),
+        5 => Action::DebugPod(selector(dice)),
+        6 | 7 => Action::Scale(number(dice, 0, 14)),
+        8 => Action::ChangeTemplate,
+        9 => Action::StopKubelet { node: number(dice, 1, 4), seconds: pick(dice, &[10, 30, 90]) },
         _ => {
-            let weathers = [Weather::Late, Weather::Errors, Weather::LosesAnswers, Weather::Silent];
-            What::Weather(pick(dice, &weathers), pick(dice, &[5, 30]))
+            let api_faults = [ApiFault::Latency, ApiFault::Errors, ApiFault::DroppedResponses, ApiFault::Hang];
+            Action::ApiFault(pick(dice, &api_faults), pick(dice, &[5, 30]))
         }
     }
 }
 
-fn interruption(dice: &mut Dice) -> What {
+fn interruption(dice: &mut Dice) -> Action {
     match dice.roll(9) {
-        0 => What::ClockJumps(pick(dice, &[-300, -20, 20, 300, 3600])),
-        1 | 2 => What::KilledAtWrite { write: number(dice, 1, 5), after: dice.roll(2) == 0 },
-        3 => What::StandsStill(pick(dice, &[3, 10, 50, 120])),
-        4 => What::Signal,
-        5 => What::Comes(Errand::Resume),
-        6 => What::Comes(Errand::Supersede),
-        7 => What::Comes(Errand::RollBack),
-        _ => What::Comes(Errand::Abort),
+        0 => Action::ClockJump(pick(dice, &[-300, -20, 20, 300, 3600])),
+        1 | 2 => Action::KillAtWrite { write: number(dice, 1, 5), after: dice.roll(2) == 0 },
+        3 => Action::Suspend(pick(dice, &[3, 10, 50, 120])),
+        4 => Action::Signal,
+        5 => Action::RunCommand(UserCommand::Resume),
+        6 => Action::RunCommand(UserCommand::Supersede),
+        7 => Action::RunCommand(UserCommand::RollBack),
+        _ => Action::RunCommand(UserCommand::Abort),
     }
 }
 
-impl fmt::Display for World {
+impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let policy = &self.policy;
-        let room = if self.node_cpu >= 16_000 { "much room".to_owned() } else { format!("{}m each", self.node_cpu) };
+        let capacity =
+            if self.node_cpu >= 16_000 { "spare capacity".to_owned() } else { format!("{}m each", self.node_cpu) };
         let text = |wait: Duration| humantime::format_duration(wait).to_string();
         writeln!(
             f,
-            "  Kubernetes 1.{}, {} of {} pods on {} nodes ({room}){}{}",
+            "  Kubernetes 1.{}, {} of {} pods on {} nodes ({capacity}){}{}",
             self.minor,
             self.kind,
             self.replicas,
             self.nodes,
-            if self.important { ", of high priority" } else { "" },
-            if self.evicts { ", the template has the values" } else { "" },
+            if self.high_priority { ", of high priority" } else { "" },
+            if self.template_has_values { ", the template has the values" } else { "" },
         )?;
         write!(
             f,
@@ -387,10 +414,10 @@ impl fmt::Display for World {
             policy.max_in_flight,
             policy.max_unavailable,
         )?;
-        for part in &self.parts {
-            match part.at {
-                None => write!(f, "\n  from the beginning: {:?}", part.what)?,
-                Some(at) => write!(f, "\n  at {:.1} s: {:?}", at.as_secs_f32(), part.what)?,
+        for timed in &self.actions {
+            match timed.at {
+                None => write!(f, "\n  initially: {:?}", timed.action)?,
+                Some(at) => write!(f, "\n  at {:.1} s: {:?}", at.as_secs_f32(), timed.action)?,
             }
         }
         Ok(())

@@ -1,44 +1,47 @@
-//! From a world in which a law is broken to the smallest one in which it still is, and its story.
+//! Minimizes a failing scenario and prints its trace.
 
 use std::fmt::Write as _;
 
-use crate::invariants::Law;
-use crate::verdict::{Trial, trial};
-use crate::scenario::World;
+use crate::invariants::Invariant;
+use crate::scenario::Scenario;
+use crate::verdict::{Verdict, evaluate};
 
-/// Leaves out one part after the other while the same law is still broken.
-pub fn shrink(world: &World, law: Law) -> World {
-    let mut small = world.clone();
-    let breaks = |world: &World| trial(world).broken.iter().any(|broken| broken.law == law);
+/// Removes one action at a time for as long as the same invariant is violated.
+pub fn shrink(scenario: &Scenario, invariant: Invariant) -> Scenario {
+    let mut minimal = scenario.clone();
+    let violate =
+        |scenario: &Scenario| evaluate(scenario).violations.iter().any(|violation| violation.invariant == invariant);
     loop {
-        let fewer = (0..small.parts.len()).rev().find_map(|index| {
-            let mut fewer = small.clone();
-            fewer.parts.remove(index);
-            breaks(&fewer).then_some(fewer)
+        let fewer = (0..minimal.actions.len()).rev().find_map(|index| {
+            let mut fewer = minimal.clone();
+            fewer.actions.remove(index);
+            violate(&fewer).then_some(fewer)
         });
         match fewer {
-            Some(fewer) => small = fewer,
-            None => return small,
+            Some(fewer) => minimal = fewer,
+            None => return minimal,
         }
     }
 }
 
-/// What the cluster does not show anyway.
-fn is_news(line: &str) -> bool {
+/// Filters out routine progress reports.
+fn is_notable(line: &str) -> bool {
     let usual = ["Chosen", "Pending", "InProgress", "Applied", "Ready", "Restored"];
-    !line.contains(" says: ")
+    !line.contains(" reports: ")
         || !(line.contains("waits for") || usual.iter().any(|state| line.contains(&format!(" is {state} "))))
 }
 
-/// A broken law as a person reads it.
-pub fn tell(world: &World, trial: &Trial, law: Law) -> String {
+pub fn format_trace(scenario: &Scenario, verdict: &Verdict, invariant: Invariant) -> String {
     let mut text = String::new();
-    let broken = trial.broken.iter().find(|broken| broken.law == law);
-    let words = broken.map_or("", |broken| &broken.words);
-    let _ = writeln!(text, "seed {}: broken: {}\n  {words}\n{world}", world.seed, law.words());
-    let end = trial.story.iter().position(|(_, line)| line.starts_with("BROKEN") && line.contains(law.words()));
-    let until = end.map_or(trial.story.len(), |end| end + 1);
-    for (at, line) in trial.story[..until].iter().filter(|(_, line)| is_news(line)) {
+    let violations = verdict.violations.iter().find(|violation| violation.invariant == invariant);
+    let message = violations.map_or("", |violation| &violation.message);
+    let _ = writeln!(text, "seed {}: violated: {}\n  {message}\n{scenario}", scenario.seed, invariant.description());
+    let end = verdict
+        .trace
+        .iter()
+        .position(|(_, line)| line.starts_with("VIOLATED") && line.contains(invariant.description()));
+    let until = end.map_or(verdict.trace.len(), |end| end + 1);
+    for (at, line) in verdict.trace[..until].iter().filter(|(_, line)| is_notable(line)) {
         let _ = writeln!(text, "  {:7.2} s  {line}", at.as_secs_f64());
     }
     text

@@ -1,4 +1,4 @@
-//! Plays a world: the processes of the product, what happens to them and around them, until the run has ended.
+//! The event loop of one scenario: starts kapr processes and injects events until the run has ended.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,37 +15,36 @@ use kapr::sandbox::Sandbox;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::invariants::{Broken, Law, judge_end, patience};
-use crate::faults::Sky;
-use crate::environment::{self, Actor, Errand, NAMESPACE, WallClock, reference};
-use crate::checker::Witness;
-use crate::scenario::{self, OTHER, What, Which, World};
+use crate::checker::Checker;
+use crate::environment::{self, Actor, Invocation, NAMESPACE, WallClock, reference};
+use crate::faults::FaultInjector;
+use crate::invariants::{Invariant, Violation, check_end, wait_tolerance};
+use crate::scenario::{self, Action, PodSelector, SUPERSEDING_CHANGE, Scenario};
 
-/// A run that is still not over so long after the last thing happened never ends.
-const LONGEST: Duration = Duration::from_mins(20);
+/// A run that has not ended this long after the last event is stuck.
+const MAX_DURATION: Duration = Duration::from_mins(20);
 
-/// Until somebody looks after a run that nobody works on.
-const COMES_AFTER: Duration = Duration::from_secs(5);
+/// Delay before an abandoned run is resumed.
+const RESUME_DELAY: Duration = Duration::from_secs(5);
 
-/// How often somebody comes in vain.
-const MOST_TRIES: usize = 40;
+/// Limit on the kapr processes started in one scenario.
+const MAX_PROCESSES: usize = 40;
 
-/// How a world ended.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Outcome {
-    pub broken: Vec<Broken>,
-    pub story: Vec<(Duration, String)>,
-    /// How the run ended and what the pods ask for and have, sorted.
+    pub violations: Vec<Violation>,
+    pub trace: Vec<(Duration, String)>,
+    /// The run's ending, and the sorted spec and status resources of its pods.
     pub end: (String, Vec<(String, String)>),
 }
 
-/// Plays a world in a time of its own.
-pub fn play(world: &World) -> Outcome {
+/// Runs a scenario on its own paused clock.
+pub fn simulate(scenario: &Scenario) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        let mut play = Play::begin(world).await;
-        play.go_on().await;
-        play.outcome()
+        let mut simulate = Simulation::new(scenario).await;
+        simulate.run().await;
+        simulate.outcome()
     })
 }
 
@@ -54,133 +53,138 @@ type Work = Pin<Box<dyn Future<Output = Result<RunResult, Failed<String>>>>>;
 struct Process {
     actor: Arc<Actor>,
     work: Work,
-    /// It is not given any time before that.
-    still_until: Option<Instant>,
+    /// The process is not polled until then, as after SIGSTOP.
+    suspended_until: Option<Instant>,
 }
 
-struct Play {
-    world: World,
+struct Simulation {
+    scenario: Scenario,
     sandbox: Sandbox,
-    witness: Arc<Mutex<Witness>>,
-    sky: Arc<Sky>,
+    checker: Arc<Mutex<Checker>>,
+    faults: Arc<FaultInjector>,
     clock: WallClock,
-    begun: Instant,
+    started: Instant,
     processes: Vec<Process>,
     actors: usize,
-    /// The command did not begin a run, and said why.
+    /// Preflight refused the run.
     refused: bool,
-    /// Parts that have not happened yet, the next one last.
-    ahead: Vec<scenario::Part>,
-    wakes: Vec<(Instant, String)>,
-    comes_at: Instant,
+    /// Future actions, in reverse order.
+    scheduled: Vec<scenario::TimedAction>,
+    kubelet_restarts: Vec<(Instant, String)>,
+    resume_at: Instant,
     last: Instant,
 }
 
-impl Play {
-    async fn begin(world: &World) -> Self {
+impl Simulation {
+    async fn new(scenario: &Scenario) -> Self {
         let clock = WallClock::new();
-        let sandbox = environment::build_empty(world).await;
-        let witness = Arc::new(Mutex::new(Witness::new(world)));
-        let sees = witness.clone();
+        let sandbox = environment::start_cluster(scenario).await;
+        let checker = Arc::new(Mutex::new(Checker::new(scenario)));
+        let observer = checker.clone();
         sandbox.observe(Some(Arc::new(move |plural: &str, before: Option<&Value>, after: Option<&Value>| {
-            sees.lock().unwrap().see(plural, before, after);
+            observer.lock().unwrap().on_change(plural, before, after);
         })));
-        environment::fill(&sandbox, world).await;
-        let sky = Arc::new(Sky::new(world.seed, witness.clone()));
-        let above = sky.clone();
-        sandbox.intercept(Some(Arc::new(move |phase, seen| above.meets(phase, seen))));
-        witness.lock().unwrap().begin();
+        environment::deploy(&sandbox, scenario).await;
+        let faults = Arc::new(FaultInjector::new(scenario.seed, checker.clone()));
+        let injector = faults.clone();
+        sandbox.intercept(Some(Arc::new(move |phase, seen| injector.intercept(phase, seen))));
+        checker.lock().unwrap().start();
         let now = Instant::now();
-        let mut ahead = world.parts.iter().filter(|part| part.at.is_some()).cloned().collect::<Vec<_>>();
-        ahead.reverse();
+        let mut scheduled = scenario.actions.iter().filter(|timed| timed.at.is_some()).cloned().collect::<Vec<_>>();
+        scheduled.reverse();
         Self {
-            world: world.clone(),
+            scenario: scenario.clone(),
             sandbox,
-            witness,
-            sky,
+            checker,
+            faults,
             clock,
-            begun: now,
+            started: now,
             processes: Vec::new(),
             actors: 0,
             refused: false,
-            ahead,
-            wakes: Vec::new(),
-            comes_at: now,
+            scheduled,
+            kubelet_restarts: Vec::new(),
+            resume_at: now,
             last: now,
         }
     }
 
-    fn witness(&self) -> MutexGuard<'_, Witness> {
-        self.witness.lock().unwrap()
+    fn checker(&self) -> MutexGuard<'_, Checker> {
+        self.checker.lock().unwrap()
     }
 
-    async fn go_on(&mut self) {
+    async fn run(&mut self) {
         loop {
             let now = Instant::now();
-            while self.ahead.last().is_some_and(|part| self.begun + part.at.unwrap() <= now) {
-                let part = self.ahead.pop().unwrap();
+            while self.scheduled.last().is_some_and(|timed| self.started + timed.at.unwrap() <= now) {
+                let timed = self.scheduled.pop().unwrap();
                 self.last = now;
-                self.happen(part.what).await;
+                self.apply(timed.action).await;
             }
             let (woken, asleep) =
-                std::mem::take(&mut self.wakes).into_iter().partition::<Vec<_>, _>(|(at, _)| *at <= now);
-            self.wakes = asleep;
+                std::mem::take(&mut self.kubelet_restarts).into_iter().partition::<Vec<_>, _>(|(at, _)| *at <= now);
+            self.kubelet_restarts = asleep;
             for (_, node) in woken {
-                self.witness().tell(format!("the kubelet of {node} is back"));
+                self.checker().log(format!("the kubelet of {node} is back"));
                 self.sandbox.set_node_ready(&node, true);
             }
-            if self.processes.iter().all(|process| process.still_until.is_some()) && self.comes_at <= now {
+            if self.processes.iter().all(|process| process.suspended_until.is_some()) && self.resume_at <= now {
                 if self.is_over() {
                     return;
                 }
-                self.somebody_comes();
+                self.start_or_resume();
             }
-            self.look_at_waits();
-            if now.duration_since(self.last) > LONGEST {
-                return self.never_ends();
+            self.check_waits();
+            if now.duration_since(self.last) > MAX_DURATION {
+                return self.report_stuck();
             }
-            let until = self.next_moment(now);
+            let until = self.next_wakeup(now);
             tokio::select! {
                 biased;
-                () = self.sky.dooms() => self.killed(),
-                (index, result) = next_end(&mut self.processes) => self.ended(index, &result),
+                () = self.faults.killed() => self.killed(),
+                (index, result) = next_exit(&mut self.processes) => self.ended(index, &result),
                 () = tokio::time::sleep_until(until) => {}
             }
         }
     }
 
-    fn next_moment(&self, now: Instant) -> Instant {
-        let parts = self.ahead.last().map(|part| self.begun + part.at.unwrap());
-        let stills = self.processes.iter().filter_map(|process| process.still_until);
-        let comes = (self.comes_at > now).then_some(self.comes_at);
-        let wakes = self.wakes.iter().map(|(at, _)| *at);
-        parts.into_iter().chain(stills).chain(comes).chain(wakes).fold(now + Duration::from_secs(10), Instant::min)
+    fn next_wakeup(&self, now: Instant) -> Instant {
+        let steps = self.scheduled.last().map(|timed| self.started + timed.at.unwrap());
+        let suspensions = self.processes.iter().filter_map(|process| process.suspended_until);
+        let resumption = (self.resume_at > now).then_some(self.resume_at);
+        let kubelet_restarts = self.kubelet_restarts.iter().map(|(at, _)| *at);
+        steps
+            .into_iter()
+            .chain(suspensions)
+            .chain(resumption)
+            .chain(kubelet_restarts)
+            .fold(now + Duration::from_secs(10), Instant::min)
     }
 
-    /// The run has ended, nobody is at work, and nobody else will come.
+    /// The run has ended, no process is running, and no command is scheduled.
     fn is_over(&self) -> bool {
-        let more = self.ahead.iter().any(|part| matches!(part.what, What::Comes(_)));
-        let ended = self.witness().run.as_ref().is_some_and(|run| run.ended);
-        self.processes.is_empty() && ((ended || self.refused) && !more || self.actors > MOST_TRIES)
+        let more = self.scheduled.iter().any(|timed| matches!(timed.action, Action::RunCommand(_)));
+        let ended = self.checker().run.as_ref().is_some_and(|run| run.ended);
+        self.processes.is_empty() && ((ended || self.refused) && !more || self.actors > MAX_PROCESSES)
     }
 
-    /// Somebody looks after the run when nobody works on it.
-    fn somebody_comes(&mut self) {
-        let run = self.witness().run.as_ref().map(|run| run.ended);
+    /// Starts the run, or resumes an abandoned one.
+    fn start_or_resume(&mut self) {
+        let run = self.checker().run.as_ref().map(|run| run.ended);
         match run {
-            None => self.start(Errand::Rollout(self.world.change)),
-            Some(false) => self.start(Errand::Resume),
-            Some(true) => self.comes_at = Instant::now() + COMES_AFTER,
+            None => self.start(Invocation::Rollout(self.scenario.change)),
+            Some(false) => self.start(Invocation::Resume),
+            Some(true) => self.resume_at = Instant::now() + RESUME_DELAY,
         }
     }
 
-    fn start(&mut self, errand: Errand) {
+    fn start(&mut self, invocation: Invocation) {
         self.actors += 1;
-        let actor = Arc::new(Actor::new(&self.sandbox, &self.world, &self.clock, self.actors));
-        self.witness().tell(format!("{} comes: {errand:?}", actor.name));
-        let (witness, name) = (self.witness.clone(), actor.name.clone());
+        let actor = Arc::new(Actor::new(&self.sandbox, &self.scenario, &self.clock, self.actors));
+        self.checker().log(format!("{} starts: {invocation:?}", actor.name));
+        let (checker, name) = (self.checker.clone(), actor.name.clone());
         let report = Arc::new(move |event: &Event| {
-            let words = match event {
+            let message = match event {
                 Event::Waiting { on } => {
                     format!("waits for {}", on.as_ref().map_or("nothing".to_owned(), |on| on.reason.to_string()))
                 }
@@ -188,167 +192,173 @@ impl Play {
                 Event::Notice { message, .. } => message.clone(),
                 _ => return,
             };
-            witness.lock().unwrap().tell(format!("{name} says: {words}"));
+            checker.lock().unwrap().log(format!("{name} reports: {message}"));
         });
-        let acting = actor.clone();
-        let work = Box::pin(async move { acting.act(errand, report).await });
-        self.processes.push(Process { actor, work, still_until: None });
+        let task_actor = actor.clone();
+        let work = Box::pin(async move { task_actor.act(invocation, report).await });
+        self.processes.push(Process { actor, work, suspended_until: None });
     }
 
     fn killed(&mut self) {
-        let Some(name) = self.sky.doomed() else { return };
+        let Some(name) = self.faults.take_killed() else { return };
         let Some(index) = self.processes.iter().position(|process| process.actor.name == name) else { return };
         let process = self.processes.remove(index);
-        process.actor.die();
-        self.witness().tell(format!("{name} is killed"));
-        self.comes_at = Instant::now() + COMES_AFTER;
+        process.actor.kill();
+        self.checker().log(format!("{name} is killed"));
+        self.resume_at = Instant::now() + RESUME_DELAY;
     }
 
     fn ended(&mut self, index: usize, result: &Result<RunResult, Failed<String>>) {
         let process = self.processes.remove(index);
         let name = &process.actor.name;
-        self.comes_at = Instant::now() + COMES_AFTER;
-        let mut witness = self.witness.lock().unwrap();
+        self.resume_at = Instant::now() + RESUME_DELAY;
+        let mut checker = self.checker.lock().unwrap();
         match result {
             Ok(result) => {
-                let said = serde_json::to_value(&result.conclusion).unwrap();
-                let cause = said["cause"]["reason"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
-                let outcome = said["outcome"].as_str().unwrap_or_default();
-                witness.tell(format!("{name} ends with exit code {}: {outcome}{cause}", result.exit_code));
-                judge_end(&mut witness, &self.world, result);
+                let conclusion = serde_json::to_value(&result.conclusion).unwrap();
+                let cause =
+                    conclusion["cause"]["reason"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
+                let outcome = conclusion["outcome"].as_str().unwrap_or_default();
+                checker.log(format!("{name} ends with exit code {}: {outcome}{cause}", result.exit_code));
+                check_end(&mut checker, &self.scenario, result);
             }
             Err(failed) => {
-                self.refused |= matches!(failed, Failed::Declined(_)) && witness.run.is_none();
-                witness.tell(format!("{name} has no result: {failed:?}"));
+                self.refused |= matches!(failed, Failed::Declined(_)) && checker.run.is_none();
+                checker.log(format!("{name} has no result: {failed:?}"));
             }
         }
     }
 
-    fn look_at_waits(&self) {
-        let patience = patience(&self.world);
-        for process in self.processes.iter().filter(|process| process.still_until.is_none()) {
+    fn check_waits(&self) {
+        let wait_tolerance = wait_tolerance(&self.scenario);
+        for process in self.processes.iter().filter(|process| process.suspended_until.is_none()) {
             let wait = process.actor.waits.lock().unwrap().clone();
             let Some((reason, Some(until))) = wait else { continue };
-            if Instant::now() > until + patience && !self.is_broken(Law::WaitsEnd) {
-                self.witness().breaks(Law::WaitsEnd, format!("{} still waits for {reason}", process.actor.name));
+            if Instant::now() > until + wait_tolerance && !self.is_violated(Invariant::WaitDeadline) {
+                self.checker()
+                    .violate(Invariant::WaitDeadline, format!("{} still waits for {reason}", process.actor.name));
             }
         }
     }
 
-    fn is_broken(&self, law: Law) -> bool {
-        self.witness().broken.iter().any(|broken| broken.law == law)
+    fn is_violated(&self, invariant: Invariant) -> bool {
+        self.checker().violations.iter().any(|violation| violation.invariant == invariant)
     }
 
-    fn never_ends(&self) {
+    fn report_stuck(&self) {
         let waits = self.processes.iter().filter_map(|process| process.actor.waits.lock().unwrap().clone());
         let reasons = waits.map(|(reason, _)| reason).collect::<Vec<_>>();
         let budget = reasons.iter().any(|reason| reason.contains("PodDisruptionBudget"));
-        if !(budget && self.witness().budget_is_spent()) {
-            self.witness().breaks(Law::Ends, format!("waits for {}", reasons.join(", and for ")));
+        if !(budget && self.checker().pdb_is_exhausted()) {
+            self.checker().violate(Invariant::Terminates, format!("waits for {}", reasons.join(", and for ")));
         }
     }
 
     fn outcome(&self) -> Outcome {
-        let witness = self.witness();
+        let checker = self.checker();
         let mut values =
-            witness.ours().iter().map(|(_, pod)| (pod.asks.to_string(), pod.has.to_string())).collect::<Vec<_>>();
+            checker.owned().iter().map(|(_, pod)| (pod.spec.to_string(), pod.status.to_string())).collect::<Vec<_>>();
         values.sort();
-        let ending = witness.run.as_ref().map(|run| run.ending.clone()).unwrap_or_default();
-        Outcome { broken: witness.broken.clone(), story: witness.story.clone(), end: (ending, values) }
+        let ending = checker.run.as_ref().map(|run| run.ending.clone()).unwrap_or_default();
+        Outcome { violations: checker.violations.clone(), trace: checker.trace.clone(), end: (ending, values) }
     }
 
-    async fn happen(&mut self, what: What) {
-        self.witness().stirred |= !what.interrupts();
-        match what {
-            What::Dies(which) => self.to_pod(which, "is deleted", "DELETE", "", Value::Null).await,
-            What::Evicted(which) => {
-                let name = self.find(which).unwrap_or_default();
+    async fn apply(&mut self, action: Action) {
+        self.checker().has_cluster_events |= !action.is_interruption();
+        match action {
+            Action::DeletePod(selector) => self.send_to_pod(selector, "is deleted", "DELETE", "", Value::Null).await,
+            Action::EvictPod(selector) => {
+                let name = self.find(selector).unwrap_or_default();
                 let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
-                self.to_pod(which, "is evicted by somebody", "POST", "/eviction", body).await;
+                self.send_to_pod(selector, "is evicted externally", "POST", "/eviction", body).await;
             }
-            What::KilledForMemory(which) => {
-                if let Some(name) = self.find(which) {
-                    self.witness().is_killed(&name);
+            Action::OomKill(selector) => {
+                if let Some(name) = self.find(selector) {
+                    self.checker().on_oom_kill(&name);
                     self.sandbox.kill_for_memory(NAMESPACE, &name);
                 }
             }
-            What::Edited(which, cpu) => {
+            Action::ResizePod(selector, cpu) => {
                 let resources = json!({"requests": {"cpu": cpu}});
                 let body = json!({"spec": {"containers": [{"name": "app", "resources": resources}]}});
-                self.to_pod(which, &format!("is given {cpu} by somebody"), "PATCH", "/resize", body).await;
+                self.send_to_pod(selector, &format!("is resized to {cpu} externally"), "PATCH", "/resize", body).await;
             }
-            What::Debugged(which) => {
+            Action::DebugPod(selector) => {
                 let body = json!({"spec": {"activeDeadlineSeconds": 86_400}});
-                self.to_pod(which, "gets another field of its spec changed", "PATCH", "", body).await;
+                self.send_to_pod(selector, "gets an unrelated spec change", "PATCH", "", body).await;
             }
-            What::Scales(replicas) if self.world.kind != WorkloadKind::DaemonSet => {
-                self.to_workload(&format!("is scaled to {replicas}"), &json!({"spec": {"replicas": replicas}})).await;
+            Action::Scale(replicas) if self.scenario.kind != WorkloadKind::DaemonSet => {
+                self.send_to_workload(&format!("is scaled to {replicas}"), &json!({"spec": {"replicas": replicas}}))
+                    .await;
             }
-            What::TemplateChanges => {
-                let metadata = json!({"annotations": {"at": format!("{:?}", self.begun.elapsed())}});
-                self.to_workload("gets another template", &json!({"spec": {"template": {"metadata": metadata}}})).await;
+            Action::ChangeTemplate => {
+                let metadata = json!({"annotations": {"at": format!("{:?}", self.started.elapsed())}});
+                self.send_to_workload("gets a new template", &json!({"spec": {"template": {"metadata": metadata}}}))
+                    .await;
             }
-            What::NodeSilent { node, seconds } if node <= self.world.nodes => {
+            Action::StopKubelet { node, seconds } if node <= self.scenario.nodes => {
                 let node = format!("node-{node}");
-                self.witness().tell(format!("the kubelet of {node} stops for {seconds} s"));
+                self.checker().log(format!("the kubelet of {node} stops for {seconds} s"));
                 self.sandbox.stop_kubelet(&node);
-                self.wakes.push((Instant::now() + Duration::from_secs(seconds), node));
+                self.kubelet_restarts.push((Instant::now() + Duration::from_secs(seconds), node));
             }
-            What::Weather(weather, seconds) => {
-                self.witness().tell(format!("the API server is {weather:?} for {seconds} s"));
-                self.sky.turns(weather, Duration::from_secs(seconds));
+            Action::ApiFault(api_fault, seconds) => {
+                self.checker().log(format!("API fault: {api_fault:?} for {seconds} s"));
+                self.faults.inject(api_fault, Duration::from_secs(seconds));
             }
-            What::ClockJumps(seconds) => {
-                self.witness().tell(format!("the wall clock jumps by {seconds} s"));
+            Action::ClockJump(seconds) => {
+                self.checker().log(format!("the wall clock jumps by {seconds} s"));
                 self.clock.jump(seconds);
             }
-            What::Comes(errand) => self.start(match errand {
-                scenario::Errand::Resume => Errand::Resume,
-                scenario::Errand::Supersede => Errand::Rollout(OTHER),
-                scenario::Errand::RollBack => Errand::RollBack,
-                scenario::Errand::Abort => Errand::Abort,
+            Action::RunCommand(invocation) => self.start(match invocation {
+                scenario::UserCommand::Resume => Invocation::Resume,
+                scenario::UserCommand::Supersede => Invocation::Rollout(SUPERSEDING_CHANGE),
+                scenario::UserCommand::RollBack => Invocation::RollBack,
+                scenario::UserCommand::Abort => Invocation::Abort,
             }),
-            what => self.strike(what),
+            action => self.apply_to_process(action),
         }
     }
 
-    /// What happens to the process that came last and is at work.
-    fn strike(&mut self, what: What) {
-        let Some(process) = self.processes.iter_mut().rfind(|process| process.still_until.is_none()) else { return };
+    /// Applies an event to the newest running process.
+    fn apply_to_process(&mut self, action: Action) {
+        let Some(process) = self.processes.iter_mut().rfind(|process| process.suspended_until.is_none()) else {
+            return;
+        };
         let name = process.actor.name.clone();
-        match what {
-            What::KilledAtWrite { write, after } => self.sky.dooms_at(&name, write, after),
-            What::Signal => {
+        match action {
+            Action::KillAtWrite { write, after } => self.faults.kill_at(&name, write, after),
+            Action::Signal => {
                 let _ = process.actor.commands.send(Command::Interrupt { signal: 15 });
-                self.witness().tell(format!("{name} gets a signal"));
+                self.checker().log(format!("{name} gets a signal"));
             }
-            What::StandsStill(seconds) => {
-                process.still_until = Some(Instant::now() + Duration::from_secs(seconds));
-                self.comes_at = Instant::now() + COMES_AFTER;
-                self.witness().tell(format!("{name} stands still for {seconds} s"));
+            Action::Suspend(seconds) => {
+                process.suspended_until = Some(Instant::now() + Duration::from_secs(seconds));
+                self.resume_at = Instant::now() + RESUME_DELAY;
+                self.checker().log(format!("{name} is suspended for {seconds} s"));
             }
             _ => {}
         }
     }
 
-    fn find(&self, which: Which) -> Option<String> {
-        let witness = self.witness();
-        let touched = |uid: &String| witness.run.as_ref().is_some_and(|run| run.touched.contains(uid));
-        let ours = witness.ours();
-        let chosen = ours.iter().filter(|(uid, _)| !which.touched || touched(uid)).collect::<Vec<_>>();
-        let all = if chosen.is_empty() { ours.iter().collect() } else { chosen };
-        (!all.is_empty()).then(|| all[which.place % all.len()].1.name.clone())
+    fn find(&self, selector: PodSelector) -> Option<String> {
+        let checker = self.checker();
+        let resized = |uid: &String| checker.run.as_ref().is_some_and(|run| run.resized.contains(uid));
+        let owned = checker.owned();
+        let chosen = owned.iter().filter(|(uid, _)| !selector.resized || resized(uid)).collect::<Vec<_>>();
+        let all = if chosen.is_empty() { owned.iter().collect() } else { chosen };
+        (!all.is_empty()).then(|| all[selector.index % all.len()].1.name.clone())
     }
 
-    async fn to_pod(&self, which: Which, words: &str, method: &str, sub: &str, body: Value) {
-        let Some(name) = self.find(which) else { return };
-        self.witness().tell(format!("{name} {words}"));
+    async fn send_to_pod(&self, selector: PodSelector, message: &str, method: &str, sub: &str, body: Value) {
+        let Some(name) = self.find(selector) else { return };
+        self.checker().log(format!("{name} {message}"));
         self.send(method, &format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}{sub}"), &body).await;
     }
 
-    async fn to_workload(&self, words: &str, body: &Value) {
-        self.witness().tell(format!("the workload {words}"));
-        let kind = reference(&self.world).kind.singular();
+    async fn send_to_workload(&self, message: &str, body: &Value) {
+        self.checker().log(format!("the workload {message}"));
+        let kind = reference(&self.scenario).kind.singular();
         self.send("PATCH", &format!("/apis/apps/v1/namespaces/{NAMESPACE}/{kind}s/web"), body).await;
     }
 
@@ -356,19 +366,19 @@ impl Play {
         let kind = if method == "PATCH" { "application/strategic-merge-patch+json" } else { "application/json" };
         let body = if body.is_null() { String::new() } else { body.to_string() };
         if let Err(failure) = self.sandbox.request(method, path, kind, body.into()).await {
-            self.witness().tell(format!("which is refused: {}", failure.message));
+            self.checker().log(format!("refused: {}", failure.message));
         }
     }
 }
 
-/// The next process that ends; one that stands still gets no time.
-async fn next_end(processes: &mut [Process]) -> (usize, Result<RunResult, Failed<String>>) {
+/// The next process to exit. Suspended processes are not polled.
+async fn next_exit(processes: &mut [Process]) -> (usize, Result<RunResult, Failed<String>>) {
     std::future::poll_fn(|context| {
         for (index, process) in processes.iter_mut().enumerate() {
-            if process.still_until.is_some_and(|until| Instant::now() < until) {
+            if process.suspended_until.is_some_and(|until| Instant::now() < until) {
                 continue;
             }
-            process.still_until = None;
+            process.suspended_until = None;
             if let Poll::Ready(result) = process.work.as_mut().poll(context) {
                 return Poll::Ready((index, result));
             }

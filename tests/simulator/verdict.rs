@@ -1,40 +1,40 @@
-//! One world, played, and where nothing but interruptions happened held against the same world without them.
+//! Runs one scenario. If its only events are interruptions, compares the result with an uninterrupted run.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use crate::invariants::{Broken, Law};
-use crate::simulation::{Outcome, play};
-use crate::scenario::World;
+use crate::invariants::{Invariant, Violation};
+use crate::scenario::Scenario;
+use crate::simulation::{Outcome, simulate};
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Trial {
-    pub broken: Vec<Broken>,
-    pub story: Vec<(Duration, String)>,
+pub struct Verdict {
+    pub violations: Vec<Violation>,
+    pub trace: Vec<(Duration, String)>,
 }
 
-pub fn trial(world: &World) -> Trial {
-    let outcome = match catch_unwind(AssertUnwindSafe(|| play(world))) {
+pub fn evaluate(scenario: &Scenario) -> Verdict {
+    let outcome = match catch_unwind(AssertUnwindSafe(|| simulate(scenario))) {
         Ok(outcome) => outcome,
         Err(panic) => return panicked(&*panic),
     };
-    let Outcome { mut broken, mut story, end } = outcome;
-    if broken.is_empty() && world.is_only_interrupted() && !world.is_on_the_edge() {
-        let mut calm = world.clone();
-        calm.parts.retain(|part| part.at.is_none());
-        let other = play(&calm).end;
+    let Outcome { mut violations, mut trace, end } = outcome;
+    if violations.is_empty() && scenario.is_only_interrupted() && !scenario.is_timing_sensitive() {
+        let mut undisturbed = scenario.clone();
+        undisturbed.actions.retain(|timed| timed.at.is_none());
+        let other = simulate(&undisturbed).end;
         if other != end {
-            let words = format!("{} with {:?}; without interruptions {} with {:?}", end.0, end.1, other.0, other.1);
-            story.push((Duration::ZERO, format!("BROKEN: {}: {words}", Law::SameEnd.words())));
-            broken.push(Broken { law: Law::SameEnd, words });
+            let message = format!("{} with {:?}; without interruptions {} with {:?}", end.0, end.1, other.0, other.1);
+            trace.push((Duration::ZERO, format!("VIOLATED: {}: {message}", Invariant::SameResult.description())));
+            violations.push(Violation { invariant: Invariant::SameResult, message });
         }
     }
-    Trial { broken, story }
+    Verdict { violations, trace }
 }
 
-fn panicked(panic: &(dyn Any + Send)) -> Trial {
-    let words = panic.downcast_ref::<String>().cloned();
-    let words = words.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default();
-    Trial { broken: vec![Broken { law: Law::NoPanic, words }], story: Vec::new() }
+fn panicked(panic: &(dyn Any + Send)) -> Verdict {
+    let message = panic.downcast_ref::<String>().cloned();
+    let message = message.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default();
+    Verdict { violations: vec![Violation { invariant: Invariant::NoPanic, message }], trace: Vec::new() }
 }
