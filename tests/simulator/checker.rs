@@ -20,13 +20,13 @@ use crate::scenario::Scenario;
 pub const ACTOR_PREFIX: &str = "actor-";
 
 /// kapr may still act on a state this old.
-const OBSERVATION_LAG: Duration = Duration::from_secs(3);
+pub const OBSERVATION_LAG: Duration = Duration::from_secs(3);
 
 /// Time for kapr to detect a preemption.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is seen by itself")]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct Pod {
     pub name: String,
     /// Belongs to the workload under test.
@@ -225,7 +225,9 @@ impl Checker {
         let is_restored = run.before.get(uid).is_some_and(|before| *before == pod.spec);
         let run = self.run.as_mut().expect("checked above");
         run.before.entry(uid.to_owned()).or_insert_with(|| known.effective());
-        if is_restored || !run.resized.insert(uid.to_owned()) {
+        // Withdrawing a pending resize leaves the pod as it is.
+        let is_withdrawn = known.resize_pending && pod.spec == known.status;
+        if is_restored || is_withdrawn || !run.resized.insert(uid.to_owned()) {
             return;
         }
         self.check_share(uid, &pod.name);

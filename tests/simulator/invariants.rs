@@ -7,12 +7,10 @@ use kapr::core::rollout::event::PodState;
 use kapr::core::rollout::outcome::{Conclusion, Ending, PodResult, RunResult};
 use kapr::core::share::Share;
 use serde_json::Value;
+use tokio::time::Instant;
 
-use crate::checker::{Checker, Pod, Run, difference};
+use crate::checker::{Checker, OBSERVATION_LAG, Pod, Run, difference};
 use crate::scenario::{Action, ApiFault, Behavior, Scenario};
-
-/// An external change this shortly before the end of a run may not have been observed by it.
-const OBSERVATION_LAG: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Invariant {
@@ -128,10 +126,9 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
             let gone =
                 |pod: &&Pod| pod.owned && !pod.live && pod.changed.elapsed() <= OBSERVATION_LAG + scenario.blackout();
             let gone = checker.pods.values().filter(gone).count();
-            let ready = pods.iter().filter(|(_, pod)| pod.ready).count();
+            let unrequired = outside_last_step(&run, &pods, scenario) + gone;
             violations.extend(
-                check_validated(&run, &undisturbed, (ready, gone), result)
-                    .map(|message| (Invariant::Validated, message)),
+                check_validated(&run, &undisturbed, unrequired, result).map(|message| (Invariant::Validated, message)),
             );
         }
         Ending::Aborted { .. } | Ending::Superseded { .. } => {}
@@ -141,35 +138,40 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
     }
 }
 
-/// The ready pods that the last step covers have the values, or are reported. `gone` counts pods that were deleted just
-/// now.
-fn check_validated(
-    run: &Run,
-    pods: &[&(String, Pod)],
-    (ready, gone): (usize, usize),
-    result: &RunResult,
-) -> Option<String> {
+/// How many ready pods the last step does not cover. A partial step is a share of the eligible pods, and a new pod is
+/// eligible only after `--min-ready`. A step of 100% waits for it.
+fn outside_last_step(run: &Run, pods: &[(String, Pod)], scenario: &Scenario) -> usize {
+    let share = run.steps.last().copied().unwrap_or(Share::Percent(100));
+    let ready = pods.iter().filter_map(|(uid, pod)| Some((uid, pod.ready_since?))).collect::<Vec<_>>();
+    let is_eligible = |(uid, since): &&(&String, Instant)| {
+        share == Share::Percent(100) || run.resized.contains(*uid) || since.elapsed() >= scenario.policy.min_ready
+    };
+    ready.len() - share.of(ready.iter().filter(is_eligible).count())
+}
+
+/// At most `unrequired` ready pods lack the values without being reported.
+fn check_validated(run: &Run, pods: &[&(String, Pod)], unrequired: usize, result: &RunResult) -> Option<String> {
     let known = pods
         .iter()
         .filter(|(_, pod)| pod.ready && pod.ready_since.is_some_and(|since| since.elapsed() > 2 * OBSERVATION_LAG));
     let lacks = known.filter(|(_, pod)| !contains(&pod.status, &run.target)).collect::<Vec<_>>();
-    let share = run.steps.last().copied().unwrap_or(Share::Percent(100));
-    let left_out = ready - share.of(ready) + gone;
+
     let named =
         |uid: &str| result.exit_code == 8 && result.pods.iter().any(|pod| &*pod.uid == uid && reports_problem(pod));
     let silent = lacks.iter().filter(|(uid, _)| !named(uid)).map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
-    (silent.len() > left_out).then(|| {
+    (silent.len() > unrequired).then(|| {
         let exit = result.exit_code;
-        format!("exit {exit}, and of {ready} ready pods these do not have the values: {}", silent.join(", "))
+        format!("exit {exit}, and these ready pods do not have the values: {}", silent.join(", "))
     })
 }
 
 /// Whether each value in `spec` comes from one of the two blocks.
 fn is_mix_of(spec: &Value, one: &Value, other: &Value) -> bool {
-    let keys = ["requests", "limits"].into_iter().flat_map(|step| ["cpu", "memory"].map(|resource| (step, resource)));
-    keys.into_iter().all(|(step, resource)| {
-        let value = &spec[step][resource];
-        *value == one[step][resource] || *value == other[step][resource]
+    let keys =
+        ["requests", "limits"].into_iter().flat_map(|section| ["cpu", "memory"].map(|resource| (section, resource)));
+    keys.into_iter().all(|(section, resource)| {
+        let value = &spec[section][resource];
+        *value == one[section][resource] || *value == other[section][resource]
     })
 }
 

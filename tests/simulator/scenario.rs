@@ -316,10 +316,18 @@ impl Scenario {
         })
     }
 
-    /// The kubelets are slightly slower than the timeout. A resumed run restarts the timeout and sees them succeed.
+    /// A resize takes slightly longer than its timeout. A resumed run restarts the timeout and sees it succeed.
     pub fn is_timing_sensitive(&self) -> bool {
-        let limit = self.policy.resize_timeout.as_secs();
-        self.has(|action| matches!(action, Action::PodBehavior(Behavior::SlowKubelet(seconds)) if *seconds >= limit))
+        let longest = |delay: fn(Action) -> Option<u64>| {
+            self.actions.iter().filter_map(|timed| delay(timed.action)).max().unwrap_or(0)
+        };
+        let kubelet = longest(|action| {
+            if let Action::PodBehavior(Behavior::SlowKubelet(seconds)) = action { Some(seconds) } else { None }
+        });
+        let restart = longest(|action| {
+            if let Action::PodBehavior(Behavior::SlowRestart(seconds)) = action { Some(seconds) } else { None }
+        });
+        seconds(kubelet + restart) >= self.policy.resize_timeout
     }
 
     pub fn is_only_interrupted(&self) -> bool {
