@@ -1,33 +1,13 @@
-//! The sandbox cluster of a scenario, and the kapr processes that run against it.
+//! The sandbox cluster of a scenario.
 
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
-use kapr::clock::{Clock, TokioClock};
-use kapr::cluster::connect::Connection;
-use kapr::cluster::version::ServerVersion;
-use kapr::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle};
-use kapr::core::before::{Decided, first_entries};
-use kapr::core::journal::{Entry, RunStarted};
 use kapr::core::recommendation::Recommendation;
-use kapr::core::rollout::cause::Cause;
-use kapr::core::rollout::event::Event;
-use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::RunResult;
 use kapr::core::workload::{WorkloadKind, WorkloadRef};
-use kapr::engine::before::{Before, Depth, NoFacts};
-use kapr::engine::evict::Leavers;
-use kapr::engine::{Decide, Door, Failed, Holder, Intention, Operator};
 use kapr::sandbox::{Behaviour, Lifecycle, NodeConfig, Sandbox, SandboxConfig, Version};
 use kapr::source::set;
-use kapr::store::{KubeStore, Store as _, Subject};
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
-use tokio::time::Instant;
 
-use crate::checker::ACTOR_PREFIX;
 use crate::scenario::{Action, Behavior, INITIAL_RESOURCES, Scenario};
 
 pub const NAMESPACE: &str = "shop";
@@ -37,7 +17,7 @@ pub fn reference(scenario: &Scenario) -> WorkloadRef {
     WorkloadRef { kind: scenario.kind, namespace: NAMESPACE.into(), name: "web".into() }
 }
 
-fn values(scenario: &Scenario, text: &str) -> Recommendation {
+pub fn values(scenario: &Scenario, text: &str) -> Recommendation {
     Recommendation::new(reference(scenario), set::parse_all(&[text.to_owned()]).unwrap()).unwrap()
 }
 
@@ -205,202 +185,5 @@ fn extra_manifest(scenario: &Scenario, action: Action) -> Option<String> {
 "
         )),
         _ => None,
-    }
-}
-
-/// A wall clock that can jump.
-#[derive(Clone, Debug)]
-pub struct WallClock {
-    runs: TokioClock,
-    jumped: Arc<AtomicI64>,
-}
-
-impl WallClock {
-    pub fn new() -> Self {
-        Self { runs: TokioClock::starting_at(START.parse().unwrap()), jumped: Arc::default() }
-    }
-
-    pub fn jump(&self, seconds: i64) {
-        self.jumped.fetch_add(seconds, Ordering::Relaxed);
-    }
-}
-
-impl Clock for WallClock {
-    fn now(&self) -> Timestamp {
-        self.runs.now() + SignedDuration::from_secs(self.jumped.load(Ordering::Relaxed))
-    }
-}
-
-/// The command that a process runs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Invocation {
-    Rollout(&'static str),
-    Resume,
-    RollBack,
-    Abort,
-}
-
-/// The last reported wait reason and its deadline.
-pub type CurrentWait = Arc<Mutex<Option<(String, Option<Instant>)>>>;
-
-pub type Reporter = Arc<dyn Fn(&Event) + Send + Sync>;
-
-/// One kapr process.
-pub struct Actor {
-    pub name: String,
-    scenario: Scenario,
-    connection: Connection,
-    cluster: KubeCluster,
-    store: KubeStore,
-    holder: Holder,
-    pub clock: WallClock,
-    pub commands: mpsc::UnboundedSender<Command>,
-    receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
-    leavers: Leavers<KubeLifecycle>,
-    door: Door,
-    pub waits: CurrentWait,
-}
-
-impl Actor {
-    pub fn new(sandbox: &Sandbox, scenario: &Scenario, clock: &WallClock, number: usize) -> Self {
-        let name = format!("{ACTOR_PREFIX}{number}");
-        let connection = Connection::from_client(sandbox.client(), NAMESPACE);
-        let (commands, receiver) = mpsc::unbounded_channel();
-        let operator = format!("{name}@test");
-        let (cluster, store) = (KubeCluster::new(&connection, &name), KubeStore::new(&connection, &name));
-        if scenario.in_fleet {
-            cluster.gather_around(20);
-            cluster.gather(NAMESPACE);
-            store.gather(NAMESPACE);
-        }
-        Self {
-            cluster,
-            store,
-            // `Holder::new` draws a random number, which would make the simulation nondeterministic.
-            holder: Holder { identity: format!("{operator}:1:{number}"), operator: operator.clone() },
-            clock: clock.clone(),
-            commands,
-            receiver: Mutex::new(Some(receiver)),
-            door: Door::default(),
-            leavers: Leavers {
-                lifecycle: KubeLifecycle::new(&connection, &name),
-                clock: Arc::new(clock.clone()),
-                namespace: NAMESPACE.to_owned(),
-                operator,
-                tell: Arc::new(|_, _| {}),
-                tasks: Mutex::default(),
-            },
-            waits: CurrentWait::default(),
-            scenario: scenario.clone(),
-            name,
-            connection,
-        }
-    }
-
-    /// Aborts the background tasks of a killed process.
-    pub fn kill(&self) {
-        for (_, task) in std::mem::take(&mut *self.leavers.tasks.lock().unwrap()) {
-            task.abort();
-        }
-    }
-
-    /// Runs the command as with `--yes --supersede`.
-    pub async fn act(&self, invocation: Invocation, report: Reporter) -> Result<RunResult, Failed<String>> {
-        let engine = |error: kapr::cluster::ClusterError| Failed::Engine(error.into());
-        let workload = self.cluster.workload(&reference(&self.scenario)).await.map_err(engine)?;
-        let Some(workload) = workload else { return Err(Failed::Declined("there is no workload".to_owned())) };
-        let stored = self.store.read(&Subject::of(&workload)).await.map_err(|error| Failed::Engine(error.into()))?;
-        let supersede = stored.record.active().map(|run| run.started.revision.clone());
-        let known = matches!(invocation, Invocation::Rollout(_)).then_some(stored);
-        let by = self.holder.operator.clone();
-        let mut first = None;
-        let decide: Decide<'_, String> = match invocation {
-            Invocation::Rollout(text) => {
-                let (start, reference) = (self.ask(text).await?, reference(&self.scenario));
-                Box::new(move |record, _| {
-                    first_entries(record, &reference, &start).map_err(|objection| objection.to_string())
-                })
-            }
-            Invocation::Resume => Box::new(|record, _| match record.active() {
-                Some(_) => Ok(Vec::new()),
-                None => Err("nothing to resume".to_owned()),
-            }),
-            Invocation::RollBack => {
-                first = Some(Command::RollBack { by: by.clone() });
-                Box::new(move |record, _| {
-                    let run = record.run.as_ref().ok_or("no run")?;
-                    if !kapr::core::admission::can_roll_back(run) {
-                        return Err("nothing to undo".to_owned());
-                    }
-                    let cause = Cause::Asked { by: by.clone() };
-                    Ok(if run.is_ended() { vec![Entry::RollbackStarted { cause, keeps: false }] } else { Vec::new() })
-                })
-            }
-            Invocation::Abort => {
-                first = Some(Command::Abort { by });
-                Box::new(|record, _| record.active().map(|_| Vec::new()).ok_or_else(|| "nothing to abort".to_owned()))
-            }
-        };
-        let operator = Operator {
-            metrics: None,
-            door: &self.door,
-            traffic: None,
-            evicts: Some(&self.leavers),
-            cluster: &self.cluster,
-            store: &self.store,
-            clock: &self.clock,
-            holder: &self.holder,
-            server_minor: self.scenario.minor,
-            context: None,
-        };
-        let commands = self.receiver.lock().unwrap().take().expect("an actor acts once");
-        let intention =
-            Intention { workload, read_at: None, known, decide, first, commands, deadline: None, supersede };
-        let mut tell = |at: Timestamp, event: &Event| {
-            self.note_wait(at, event);
-            report(event);
-        };
-        let result = Box::pin(operator.operate(intention, &mut tell)).await;
-        self.leavers.finish().await;
-        result
-    }
-
-    /// Runs preflight for a rollout.
-    async fn ask(&self, text: &str) -> Result<RunStarted, Failed<String>> {
-        let recommendation = values(&self.scenario, text);
-        let decided = Decided { recommendation, policy: self.scenario.policy.clone(), origin: "--set".to_owned() };
-        let version =
-            ServerVersion { major: 1, minor: self.scenario.minor, git: format!("v1.{}.0", self.scenario.minor) };
-        let before = Before {
-            connection: &self.connection,
-            cluster: &self.cluster,
-            store: &self.store,
-            clock: &self.clock,
-            version: &version,
-            operator: &self.holder.operator,
-            field_manager: &self.name,
-            is_read_only: false,
-        };
-        let facts = match before.ask(&decided, Depth::Run).await {
-            Ok(facts) => facts,
-            Err(NoFacts::Refused(objection) | NoFacts::Absent(objection)) => {
-                return Err(Failed::Declined(objection.to_string()));
-            }
-            Err(NoFacts::Engine(error)) => return Err(Failed::Engine(error)),
-            Err(NoFacts::Failure(failure)) => {
-                let (operation, reason) = (failure.operation, failure.reason);
-                return Err(Failed::Engine(ClusterError::Unknown { operation, reason }.into()));
-            }
-        };
-        match facts.objections(&decided).into_iter().next().filter(|_| self.scenario.enforces_preflight) {
-            Some(objection) => Err(Failed::Declined(objection.to_string())),
-            None => Ok(facts.start(&decided, None, "test")),
-        }
-    }
-
-    fn note_wait(&self, at: Timestamp, event: &Event) {
-        let Event::Waiting { on } = event else { return };
-        let ends = |until: Timestamp| Instant::now() + until.duration_since(at).try_into().unwrap_or(Duration::ZERO);
-        *self.waits.lock().unwrap() = on.as_ref().map(|on| (on.reason.to_string(), on.until.map(ends)));
     }
 }

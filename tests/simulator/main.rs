@@ -2,6 +2,8 @@
 //! `invariants.rs`. See "Simulator" in CONTRIBUTING.md.
 
 #[cfg(test)]
+mod actor;
+#[cfg(test)]
 mod checker;
 #[cfg(test)]
 #[path = "../it/dice.rs"]

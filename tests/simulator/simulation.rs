@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
+use kapr::core::control::ControlAction;
 use kapr::core::rollout::event::Event;
 use kapr::core::rollout::observation::Command;
 use kapr::core::rollout::outcome::RunResult;
@@ -15,8 +16,9 @@ use kapr::sandbox::Sandbox;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use crate::actor::{Actor, Invocation, WallClock};
 use crate::checker::Checker;
-use crate::environment::{self, Actor, Invocation, NAMESPACE, WallClock, reference};
+use crate::environment::{self, NAMESPACE, reference};
 use crate::faults::FaultInjector;
 use crate::invariants::{Invariant, Violation, check_end, wait_tolerance};
 use crate::scenario::{self, Action, PodSelector, SUPERSEDING_CHANGE, Scenario};
@@ -42,9 +44,9 @@ pub struct Outcome {
 pub fn simulate(scenario: &Scenario) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        let mut simulate = Simulation::new(scenario).await;
-        simulate.run().await;
-        simulate.outcome()
+        let mut simulation = Simulation::new(scenario).await;
+        simulation.run().await;
+        simulation.outcome()
     })
 }
 
@@ -173,7 +175,7 @@ impl Simulation {
         let run = self.checker().run.as_ref().map(|run| run.ended);
         match run {
             None => self.start(Invocation::Rollout(self.scenario.change)),
-            Some(false) => self.start(Invocation::Resume),
+            Some(false) => self.start(Invocation::Control(ControlAction::Resume)),
             Some(true) => self.resume_at = Instant::now() + RESUME_DELAY,
         }
     }
@@ -311,10 +313,10 @@ impl Simulation {
                 self.clock.jump(seconds);
             }
             Action::RunCommand(invocation) => self.start(match invocation {
-                scenario::UserCommand::Resume => Invocation::Resume,
+                scenario::UserCommand::Resume => Invocation::Control(ControlAction::Resume),
                 scenario::UserCommand::Supersede => Invocation::Rollout(SUPERSEDING_CHANGE),
-                scenario::UserCommand::RollBack => Invocation::RollBack,
-                scenario::UserCommand::Abort => Invocation::Abort,
+                scenario::UserCommand::RollBack => Invocation::Control(ControlAction::RollBack),
+                scenario::UserCommand::Abort => Invocation::Control(ControlAction::Abort),
             }),
             action => self.apply_to_process(action),
         }
