@@ -260,6 +260,7 @@ pub(super) fn restarted(world: &mut World, uid: &str) {
     }
     let Some(pod) = world.get(&PODS, &key) else { return };
     let behaviour = world.rules.of(&pod);
+    super::kubelet_startup::begin(world, uid);
     complete(world, uid);
     if !behaviour.never_ready {
         world.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
