@@ -251,6 +251,10 @@ impl Scene<'_> {
 
     /// The state of a pod that has its values, carrying over its readiness timers.
     fn there(&self, intent: &Intent, view: &PodView, before: &Stand) -> Stand {
+        // A restored pod keeps its timer, so that it does not count as restarting forever.
+        if *before == Stand::Back {
+            return Stand::Back;
+        }
         let now = self.now;
         let (ready, unproven) = if let Stand::There { ready, unproven } = before {
             (*ready, *unproven)
