@@ -202,8 +202,12 @@ impl Rollout {
         if let Some(state) = self.pods.get_mut(&pod.uid).filter(|_| is_resized) {
             state.stand = Stand::Kept("still down after the resize; delete it once the template is reverted".into());
         }
-        // A kubelet may keep the old memory limit of a crash-looping pod (docs/resize.md), so such a pod is no control.
-        Some(if is_resized && failure.is_oom_kill() {
+        // An older kubelet may keep the lower memory limit of a crash-looping pod (docs/resize.md), so such a pod is no control.
+        let raises_limit = self.run.intents.get(&pod.uid).is_some_and(|intent| {
+            let change = self.run.started.target.get(&failure.container).zip(intent.baseline.get(&failure.container));
+            change.is_some_and(|(new, old)| resize::raises_memory_limit(new, old))
+        });
+        Some(if raises_limit && failure.is_oom_kill() && resize::may_keep_pod_memory_limit(pod, self.server_minor) {
             StartupCheck::Failed(failure.clone())
         } else {
             StartupCheck::control_failed(failure, &problem)
