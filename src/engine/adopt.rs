@@ -140,7 +140,20 @@ impl<C: Cluster + Sync> Hands<'_, C> {
     /// Tries the writes as a dry run. A template that admission mutates would replace every pod.
     async fn rehearsed(&self, order: &Order, adoption: Adoption, seen: &Scene) -> Answer {
         for write in &preview(&adoption, seen) {
-            match self.cluster.write(&order.workload, write, true).await {
+            let started = Instant::now();
+            let response = loop {
+                match self.cluster.write(&order.workload, write, true).await {
+                    Err(ClusterError::Unknown { .. }) if started.elapsed() < PATIENCE && !self.door.is_let_go() => {
+                        tokio::time::sleep(RETRY).await
+                    }
+                    response => break response,
+                }
+            };
+            match response {
+                // An outage must not cancel an undo: the run stays open for `resume`.
+                Err(error @ ClusterError::Unknown { .. }) if adoption.undoes => {
+                    return Answer::Stuck(error.to_string());
+                }
                 Err(error) => return Answer::Refused(error.to_string()),
                 Ok(Wrote::Refused(why)) => return Answer::Refused(why),
                 Ok(Wrote::Done(answer)) if adoption.is_altered(seen, write, &answer) => {

@@ -9,7 +9,7 @@ use super::pod::{Asks, Pod, Stand};
 use super::result::current_template;
 use super::step::{Out, Rollout, Work, warning};
 use crate::core::adopt::{Adoption, Answer, Order, Progress, Task, with_live_requests};
-use crate::core::journal::{Entry, Fate, Stage, TakenPod};
+use crate::core::journal::{Entry, Fate, LeftAlone, Stage, TakenPod};
 use crate::core::persist::with_earlier;
 use crate::core::pod::{PodUid, PodView};
 use crate::core::resources::{ContainerResources, Key, carries};
@@ -25,7 +25,7 @@ pub(super) struct Adopting {
     /// A stop that is deferred until the workload is released.
     pub stop: Option<Stop>,
     /// When the template got the values.
-    since: Option<Steady>,
+    pub since: Option<Steady>,
     /// The pods that are resized before the workload is held, and since when.
     resizing: Option<(Steady, Vec<PodUid>)>,
     /// Some pods were created during the adoption and lack the values.
@@ -105,14 +105,16 @@ impl Rollout {
         if uids.is_empty() {
             return None;
         }
+        let in_flight = self.finish_resizes(since, observation, out);
         let mut pods = uids.iter().filter_map(|uid| Some((uid, self.pods.get(uid)?)));
-        if pods.clone().any(|(_, pod)| is_coming(pod))
-            && !out.limits.over(since, self.run.started.policy.resize_timeout)
+        if in_flight
+            || pods.clone().any(|(_, pod)| is_coming(pod))
+                && !out.limits.over(since, self.run.started.policy.resize_timeout)
         {
             self.adopting.resizing = Some((since, uids));
             return Some(false);
         }
-        if let Some((uid, _)) = pods.find(|(_, pod)| lacks(pod)) {
+        if let Some((uid, _)) = pods.find(|(_, pod)| lacks(pod) || pod.fate == Some(Fate::Skipped) && !pod.is_gone()) {
             let name = &self.run.intents[uid].name;
             out.events.push(unkept(&format!("pod {name} was created since the run and could not be resized")));
             self.end(Ending::ValidatedWithoutPersistence, observation.now, out);
@@ -122,6 +124,23 @@ impl Rollout {
             self.restart_hold_timeout(observation, out);
         }
         Some(true)
+    }
+
+    /// Skips the new pods that were not resized in time. That withdraws their resizes, which a kubelet could otherwise apply much
+    /// later. Returns whether any resize is still in flight; each one has its own timeout.
+    fn finish_resizes(&mut self, since: Steady, observation: &Observation<'_>, out: &mut Out) -> bool {
+        let timed_out = out.limits.over(since, self.run.started.policy.resize_timeout);
+        let is_stuck = |pod: &Pod| {
+            let has_failed = matches!(pod.stand, Stand::Bad(state, _) if state != PodState::Unhealthy);
+            has_failed && pod.seen.busy || timed_out && matches!(pod.stand, Stand::Due { .. })
+        };
+        let stuck = self.pods.iter().filter(|(_, pod)| matches!(pod.fate, Some(Fate::Taken { .. })) && is_stuck(pod));
+        let pods = stuck.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
+        if !pods.is_empty() {
+            self.record(out, Entry::LeftAlone { why: LeftAlone::Skipped, pods: pods.clone() }, observation.now);
+            self.look_at(pods.into_iter().collect(), observation, out);
+        }
+        self.sum.open > 0 || self.pods.values().any(|pod| matches!(pod.stand, Stand::Sent { .. } | Stand::Moving(_)))
     }
 
     /// Adds the eligible pods that lack the values to the last step, and returns them.
@@ -159,7 +178,9 @@ impl Rollout {
     fn give_to_born(&mut self, since: Steady, observation: &Observation<'_>, out: &mut Out) -> bool {
         self.select_outdated_pods(observation, out);
         let timeout = self.run.started.policy.resize_timeout;
-        if self.pods.values().any(is_coming) && !out.limits.over(since, timeout) {
+        if self.finish_resizes(since, observation, out)
+            || self.pods.values().any(is_coming) && !out.limits.over(since, timeout)
+        {
             return false;
         }
         let name = |uid| observation.pods.get(uid).map(|view| view.name.clone());
@@ -209,20 +230,22 @@ impl Rollout {
                 out.events.push(Event::Notice { level: Level::Info, message });
                 self.take_born(&adoption, observation, out);
             }
+            // A stopping process does not retry failed requests, so it leaves the undo to the next one.
+            Answer::Released { has: false, .. } if self.adopting.stop.is_some() => {}
             Answer::Released { why, has } => {
                 out.events.push(released(&self.workload, &why));
                 if has {
                     self.note_written();
-                } else if adoption.until.is_none() {
-                    let old = if adoption.undoes { &adoption.want } else { &adoption.had };
-                    self.adopting.stays = old.iter().map(|(name, old)| (name.clone(), old.values())).collect();
+                } else {
+                    self.note_not_restored(&adoption);
                 }
                 self.record(out, Entry::TemplateRestored, observation.now);
             }
             Answer::Nothing | Answer::NotDelivered => self.record(out, Entry::TemplateRestored, observation.now),
             Answer::Rolls { why, .. } => {
                 self.record(out, Entry::TemplateRestored, observation.now);
-                out.events.push(rolls(&why));
+                out.events.push(warning(format!("the template was not restored: {why}")));
+                self.note_not_restored(&adoption);
             }
             Answer::Refused(message) => {
                 self.record(out, Entry::TemplateRestored, observation.now);
@@ -236,6 +259,13 @@ impl Rollout {
             self.stop(stop, observation);
         }
         Some(true)
+    }
+
+    fn note_not_restored(&mut self, adoption: &Adoption) {
+        if adoption.until.is_none() {
+            let old = if adoption.undoes { &adoption.want } else { &adoption.had };
+            self.adopting.stays = old.iter().map(|(name, old)| (name.clone(), old.values())).collect();
+        }
     }
 
     fn note_written(&mut self) {
@@ -278,17 +308,22 @@ impl Rollout {
         }
     }
 
-    /// Adds the pods that the adopted template created to the rollback. `adoption` is the undo.
+    /// Adds the pods that the adopted template created to the rollback. `adoption` is the undo. A run that
+    /// supersedes the adoption restores only the unready ones, which its steps would never select.
     fn take_born(&mut self, adoption: &Adoption, observation: &Observation<'_>, out: &mut Out) {
         let is_undone = matches!(&self.run.stage, Stage::RollingBack { keeps: false, .. });
         let WorkloadSighting::Present(workload) = observation.workload else { return };
-        if !is_undone {
+        let superseding_step = if let Stage::Stepping { step } = self.run.stage { Some(step) } else { None };
+        if !is_undone && superseding_step.is_none() {
             return;
         }
+        let adopted =
+            adoption.had.iter().map(|(name, had)| (name.clone(), had.values())).collect::<ContainerResources>();
+        let values = if is_undone { &self.run.started.target } else { &adopted };
         let born = observation.pods.values().filter(|pod| {
             let is_new = !self.run.intents.contains_key(&pod.uid) && workload.owns(pod) && resize::gone(pod).is_none();
-            let has = carries(&pod.desired_of(self.run.started.target.keys()), &self.run.started.target);
-            is_new && has
+            let is_down = !pod.is_ready() && before(pod, adoption) != pod.desired_of(adoption.want.keys());
+            is_new && carries(&pod.desired_of(values.keys()), values) && (is_undone || is_down)
         });
         let (mut blocks, mut pods) = (Vec::new(), Vec::new());
         for pod in born {
@@ -307,10 +342,13 @@ impl Rollout {
         if pods.is_empty() {
             return;
         }
-        let uids = pods.iter().map(|pod| pod.uid.clone()).collect();
-        let step = self.run.started.policy.steps.shares().len() - 1;
+        let uids = pods.iter().map(|pod| pod.uid.clone()).collect::<Vec<_>>();
+        let step = superseding_step.unwrap_or(self.run.started.policy.steps.shares().len() - 1);
         self.record(out, Entry::Taken { step, wanted: pods.len(), blocks, pods }, observation.now);
-        self.look_at(uids, observation, out);
+        if !is_undone {
+            self.record(out, Entry::LeftAlone { why: LeftAlone::Skipped, pods: uids.clone() }, observation.now);
+        }
+        self.look_at(uids.into_iter().collect(), observation, out);
     }
 }
 

@@ -19,6 +19,7 @@ use crate::core::journal::RunSummary;
 use crate::core::journal::{Entry, Fate, Intent, most_frequent};
 use crate::core::persist::{Delivery, Persist};
 use crate::core::pod::PodUid;
+use crate::core::policy::OnDeferred;
 use crate::core::refusal::Refusal;
 use crate::core::resources::{ContainerResources, Resources, born_with, carries, common, set_flags};
 use crate::core::startup::{StartupCheck, preflight};
@@ -53,6 +54,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
     let persist_failed = wants_persistence && *conclusion == Conclusion::Ended(Ending::ValidatedWithoutPersistence);
     let exit = match &rollout.adopting.stop {
+        _ if matches!(conclusion, Conclusion::Ended(Ending::Aborted { .. })) && !rollout.adopting.stays.is_empty() => {
+            Exit::DoneExcept
+        }
         Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), left),
         _ => match rollout.run.startup.as_ref().filter(|_| validated) {
             None | Some(StartupCheck::Passed) => exit_of(conclusion, left || persist_failed),
@@ -281,7 +285,12 @@ pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, intent: &Intent) -> Po
         }
         // NotRestored and Gone take precedence over Skipped.
         Fate::Skipped if !matches!(shown, Some((PodState::NotRestored | PodState::Gone, _))) => {
-            (PodState::Skipped, "stayed Deferred past --deferred-timeout".to_owned())
+            // An adoption also skips pods, for other reasons.
+            let is_deferred =
+                rollout.run.started.policy.on_deferred == OnDeferred::Skip && rollout.run.adoption.is_none();
+            let message =
+                if is_deferred { "stayed Deferred past --deferred-timeout" } else { "could not be resized in time" };
+            (PodState::Skipped, message.to_owned())
         }
         Fate::Taken { .. } | Fate::Released | Fate::Skipped | Fate::Evicted | Fate::Foreign => {
             shown.unwrap_or((PodState::Chosen, String::new()))
@@ -305,13 +314,16 @@ fn replacements<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> i
     })
 }
 
-/// Existing pods that were ineligible. Pods of an older template are excluded on purpose and not listed.
+/// Existing pods that were ineligible, or were created after the last step. Pods of an older template are excluded on purpose and not listed.
 fn left_out<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl Iterator<Item = PodResult> + 'a {
     // Pods created from an adopted template already have the values.
     let has_values = move |pod: &Pod| rollout.run.adoption.is_some() && pod.seen.asks == Asks::Target;
-    let barred =
-        rollout.pods.iter().filter(move |(_, pod)| matches!(pod.stand, Stand::Barred { .. }) && !has_values(pod));
-    barred.filter_map(|(uid, _)| {
+    let is_late = |pod: &Pod| pod.stand == Stand::Free && pod.fate.is_none() && pod.seen.asks != Asks::Target;
+    let left = rollout
+        .pods
+        .iter()
+        .filter(move |(_, pod)| matches!(pod.stand, Stand::Barred { .. }) && !has_values(pod) || is_late(pod));
+    left.filter_map(|(uid, pod)| {
         let (view, WorkloadSighting::Present(workload)) = (observation.pods.get(uid)?, observation.workload) else {
             return None;
         };
@@ -320,6 +332,7 @@ fn left_out<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl 
         let message = match eligibility::judge(view, &started.target, &context) {
             Err(Refusal::OlderTemplate | Refusal::TemplateUnknown) => return None,
             Err(refusal) => refusal.to_string(),
+            Ok(_) if pod.stand == Stand::Free => "was created after the last step".to_owned(),
             Ok(_) => "the change could not be undone in place".to_owned(),
         };
         let (name, uid, before) = (view.name.clone(), uid.0.as_ref().into(), Arc::default());

@@ -52,6 +52,10 @@ pub(super) fn waiting(rollout: &Rollout, observation: &Observation<'_>, blockers
             over.then(slowest).flatten().or_else(pause)
         }
         Stage::Analyzing { since, .. } => slowest().or_else(|| analyze::waiting(rollout, *since, observation)),
+        // The template has the values, and pods created during the hold are being resized.
+        Stage::Persisting { since } if rollout.adopting.since.is_some() => {
+            slowest().or(Some(WaitingOn { reason: WaitReason::Template, since: *since, until: None }))
+        }
         Stage::Persisting { since } if rollout.run.adoption.is_some() => Some(template(rollout, *since)),
         Stage::Persisting { since } => Some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None }),
         Stage::RollingBack { since, .. } => {
