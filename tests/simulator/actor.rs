@@ -9,9 +9,11 @@ use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::connect::Connection;
 use kapr::cluster::version::ServerVersion;
 use kapr::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle};
+use kapr::core::adopt::fit;
+use kapr::core::adopt::request::AdoptRequest;
 use kapr::core::before::{Decided, first_entries};
 use kapr::core::control::ControlAction;
-use kapr::core::journal::RunStarted;
+
 use kapr::core::rollout::event::Event;
 use kapr::core::rollout::observation::Command;
 use kapr::core::rollout::outcome::RunResult;
@@ -22,10 +24,12 @@ use kapr::sandbox::Sandbox;
 use kapr::store::{KubeStore, Store as _, Subject};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tower::ServiceExt as _;
 
 use crate::checker::ACTOR_PREFIX;
 use crate::environment::{NAMESPACE, START, reference, values};
-use crate::scenario::Scenario;
+use crate::persistence::HOLD_TIMEOUT;
+use crate::scenario::{AdoptFlags, Scenario};
 
 /// A wall clock that can jump.
 #[derive(Clone, Debug)]
@@ -54,6 +58,7 @@ impl Clock for WallClock {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Invocation {
     Rollout(&'static str),
+    Adopt(AdoptFlags),
     Control(ControlAction),
 }
 
@@ -66,6 +71,7 @@ pub type Reporter = Arc<dyn Fn(&Event) + Send + Sync>;
 pub struct Actor {
     pub name: String,
     scenario: Scenario,
+    version: ServerVersion,
     connection: Connection,
     cluster: KubeCluster,
     store: KubeStore,
@@ -81,7 +87,7 @@ pub struct Actor {
 impl Actor {
     pub fn new(sandbox: &Sandbox, scenario: &Scenario, clock: &WallClock, number: usize) -> Self {
         let name = format!("{ACTOR_PREFIX}{number}");
-        let connection = Connection::from_client(sandbox.client(), NAMESPACE);
+        let connection = Connection::from_client(client(sandbox, &name), NAMESPACE);
         let (commands, receiver) = mpsc::unbounded_channel();
         let operator = format!("{name}@test");
         let (cluster, store) = (KubeCluster::new(&connection, &name), KubeStore::new(&connection, &name));
@@ -109,9 +115,14 @@ impl Actor {
             },
             waits: CurrentWait::default(),
             scenario: scenario.clone(),
+            version: ServerVersion { major: 1, minor: scenario.minor, git: format!("v1.{}.0", scenario.minor) },
             name,
             connection,
         }
+    }
+
+    pub fn operator(&self) -> &str {
+        &self.holder.operator
     }
 
     /// Aborts the background tasks of a killed process.
@@ -121,31 +132,31 @@ impl Actor {
         }
     }
 
-    /// Runs the command as with `--yes --supersede`.
+    /// Runs the command as with `--yes`, and with `--supersede` where it has that flag.
     pub async fn act(&self, invocation: Invocation, report: Reporter) -> Result<RunResult, Failed<String>> {
-        let engine = |error: kapr::cluster::ClusterError| Failed::Engine(error.into());
+        let engine = |error: ClusterError| Failed::Engine(error.into());
         let workload = self.cluster.workload(&reference(&self.scenario)).await.map_err(engine)?;
         let Some(workload) = workload else { return Err(Failed::Declined("there is no workload".to_owned())) };
         let stored = self.store.read(&Subject::of(&workload)).await.map_err(|error| Failed::Engine(error.into()))?;
-        let supersede = stored.record.active().map(|run| run.started.revision.clone());
-
-        let by = self.holder.operator.clone();
-        let mut first = None;
+        let mut supersede = stored.record.active().map(|run| run.started.revision.clone());
+        let (mut first, mut known) = (None, None);
         let decide: Decide<'_, String> = match invocation {
             Invocation::Rollout(text) => {
-                let (start, reference) = (self.ask(text).await?, reference(&self.scenario));
-                Box::new(move |record, _| {
-                    first_entries(record, &reference, &start).map_err(|objection| objection.to_string())
-                })
+                known = Some(stored);
+                self.preflight_rollout(text).await?
+            }
+            Invocation::Adopt(flags) => {
+                supersede = None;
+                self.preflight_adopt(flags).await?
             }
             Invocation::Control(action) => {
                 let selected = action.select(&stored.record, false);
                 let (_, intent) = selected.map_err(|error| Failed::Declined(format!("{error:?}")))?;
-                first = action.command(&by);
-                Box::new(move |record, _| intent.first_entries(record, &by).map_err(|error| format!("{error:?}")))
+                let by = &self.holder.operator;
+                first = action.command(by);
+                Box::new(move |record, _| intent.first_entries(record, by).map_err(|error| format!("{error:?}")))
             }
         };
-        let known = matches!(invocation, Invocation::Rollout(_)).then_some(stored);
         let operator = Operator {
             metrics: None,
             door: &self.door,
@@ -158,49 +169,66 @@ impl Actor {
             server_minor: self.scenario.minor,
             context: None,
         };
-        let commands = self.receiver.lock().unwrap().take().expect("an actor acts once");
+        let commands = self.receiver.lock().unwrap().take().expect("an actor runs one command");
         let intention =
             Intention { workload, read_at: None, known, decide, first, commands, deadline: None, supersede };
-        let mut tell = |at: Timestamp, event: &Event| {
+        let mut on_event = |at: Timestamp, event: &Event| {
             self.note_wait(at, event);
             report(event);
         };
-        let result = Box::pin(operator.operate(intention, &mut tell)).await;
+        let result = Box::pin(operator.operate(intention, &mut on_event)).await;
         self.leavers.finish().await;
         result
     }
 
-    /// Runs preflight for a rollout.
-    async fn ask(&self, text: &str) -> Result<RunStarted, Failed<String>> {
-        let recommendation = values(&self.scenario, text);
-        let decided = Decided { recommendation, policy: self.scenario.policy.clone(), origin: "--set".to_owned() };
-        let version =
-            ServerVersion { major: 1, minor: self.scenario.minor, git: format!("v1.{}.0", self.scenario.minor) };
-        let before = Before {
+    fn preflight(&self) -> Before<'_> {
+        Before {
             connection: &self.connection,
             cluster: &self.cluster,
             store: &self.store,
             clock: &self.clock,
-            version: &version,
+            version: &self.version,
             operator: &self.holder.operator,
             field_manager: &self.name,
             is_read_only: false,
-        };
-        let facts = match before.ask(&decided, Depth::Run).await {
-            Ok(facts) => facts,
-            Err(NoFacts::Refused(objection) | NoFacts::Absent(objection)) => {
-                return Err(Failed::Declined(objection.to_string()));
-            }
-            Err(NoFacts::Engine(error)) => return Err(Failed::Engine(error)),
-            Err(NoFacts::Failure(failure)) => {
-                let (operation, reason) = (failure.operation, failure.reason);
-                return Err(Failed::Engine(ClusterError::Unknown { operation, reason }.into()));
-            }
-        };
-        match facts.objections(&decided).into_iter().next().filter(|_| self.scenario.enforces_preflight) {
-            Some(objection) => Err(Failed::Declined(objection.to_string())),
-            None => Ok(facts.start(&decided, None, "test")),
         }
+    }
+
+    async fn preflight_rollout(&self, text: &str) -> Result<Decide<'_, String>, Failed<String>> {
+        let recommendation = values(&self.scenario, text);
+        let decided = Decided { recommendation, policy: self.scenario.policy.clone(), origin: "--set".to_owned() };
+        let facts = self.preflight().ask(&decided, Depth::Run).await.map_err(preflight_failure)?;
+        if let Some(objection) =
+            facts.objections(&decided).into_iter().next().filter(|_| self.scenario.enforces_preflight)
+        {
+            return Err(Failed::Declined(objection.to_string()));
+        }
+        if self.scenario.has_persistence() && !facts.has_work(&decided) {
+            return Err(Failed::Declined("nothing to do".to_owned()));
+        }
+        let (start, reference) = (facts.start(&decided, None, "test"), reference(&self.scenario));
+        Ok(Box::new(move |record, _| {
+            first_entries(record, &reference, &start).map_err(|objection| objection.to_string())
+        }))
+    }
+
+    async fn preflight_adopt(&self, flags: AdoptFlags) -> Result<Decide<'_, String>, Failed<String>> {
+        let until = flags.hold.then(|| self.clock.now() + HOLD_TIMEOUT);
+        let request = AdoptRequest { until, verify_startup: flags.verify_startup, allow_unhealthy: false };
+        let reference = reference(&self.scenario);
+        let adoptable = self.preflight().ask_to_adopt(&reference, request).await.map_err(preflight_failure)?;
+        let validated = adoptable.proven;
+        let is_in_template = adoptable.workload.new_pods_have(&validated.target);
+        if is_in_template && flags.verify_startup.is_none() {
+            return Err(Failed::Declined("nothing to do".to_owned()));
+        }
+        Ok(Box::new(move |record, _| {
+            let current = fit::proven(record, &reference).map_err(|objection| objection.to_string())?;
+            if current.run != validated.run {
+                return Err("another run has started".to_owned());
+            }
+            Ok(request.entries(record, current, is_in_template))
+        }))
     }
 
     fn note_wait(&self, at: Timestamp, event: &Event) {
@@ -208,4 +236,24 @@ impl Actor {
         let ends = |until: Timestamp| Instant::now() + until.duration_since(at).try_into().unwrap_or(Duration::ZERO);
         *self.waits.lock().unwrap() = on.as_ref().map(|on| (on.reason.to_string(), on.until.map(ends)));
     }
+}
+
+fn preflight_failure(error: NoFacts) -> Failed<String> {
+    match error {
+        NoFacts::Refused(objection) | NoFacts::Absent(objection) => Failed::Declined(objection.to_string()),
+        NoFacts::Engine(error) => Failed::Engine(error),
+        NoFacts::Failure(failure) => {
+            Failed::Engine(ClusterError::Unknown { operation: failure.operation, reason: failure.reason }.into())
+        }
+    }
+}
+
+/// A client whose `User-Agent` is the process name, so that the fault injector can attribute every request.
+fn client(sandbox: &Sandbox, name: &str) -> kube::Client {
+    let agent = http::HeaderValue::from_str(name).unwrap();
+    let service = sandbox.service().map_request(move |mut request: http::Request<kube::client::Body>| {
+        request.headers_mut().insert(http::header::USER_AGENT, agent.clone());
+        request
+    });
+    kube::Client::new(service, NAMESPACE)
 }

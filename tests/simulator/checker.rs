@@ -2,19 +2,18 @@
 //! never kapr's memory.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::io::Read as _;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use flate2::read::GzDecoder;
 use kapr::core::policy::OnDeferred;
 use kapr::core::share::Share;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::invariants::{Invariant, Violation, contains};
-use crate::scenario::Scenario;
+use crate::persistence::Workload;
+use crate::record::Run;
+use crate::scenario::{Action, Scenario};
+use crate::startup::{StartupState, is_trial_pod, memory_limit};
 
 /// Prefix of the field managers of kapr processes.
 pub const ACTOR_PREFIX: &str = "actor-";
@@ -36,6 +35,8 @@ pub struct Pod {
     pub ready: bool,
     /// Its container is not ready. An unreachable node alone does not cause this.
     down: bool,
+    /// Its container was last OOM-killed, so a higher memory limit makes it eligible even while it is unready.
+    was_oom_killed: bool,
     /// The container's resources in the pod's spec and status.
     pub spec: Value,
     pub status: Value,
@@ -53,40 +54,35 @@ pub struct Pod {
     pub changed: Instant,
 }
 
-/// A run, reconstructed from its record and its patches.
-#[derive(Clone, Debug, Default)]
-pub struct Run {
-    pub steps: Vec<Share>,
-    pub target: Value,
-    pub step: usize,
-    pub intents: BTreeSet<String>,
-    /// Each pod's resources before this run and the runs that it superseded.
-    pub before: BTreeMap<String, Value>,
-    pub resized: BTreeSet<String>,
-    pub ended: bool,
-    pub ending: String,
-    pub rolls_back: bool,
-}
-
 pub struct Checker {
-    scenario: Scenario,
+    pub scenario: Scenario,
     started: Instant,
     pub pods: BTreeMap<String, Pod>,
     pub run: Option<Run>,
     /// Keys of the record that have been processed.
-    read: BTreeSet<String>,
-    desired: usize,
+    pub read: BTreeSet<String>,
+    /// The operator that last advanced the record.
+    pub last_writer: String,
+    /// How many writes kapr has made.
+    pub writes: usize,
+    /// That number at the first record entry of each kind.
+    pub first_entries: BTreeMap<String, usize>,
+    pub workload: Workload,
+    pub startup: StartupState,
+    /// The situations and outcomes that this scenario reached.
+    pub coverage: BTreeSet<String>,
+    pub desired: usize,
     /// Recent history of the number of eligible pods.
     eligible_history: VecDeque<(Instant, usize)>,
     /// Recent history of the disruptions that the PDB allows, not counting kapr's own.
     allowed_history: VecDeque<(Instant, i64)>,
     evicted: BTreeSet<String>,
     /// Pods evicted by kapr that have no ready replacement yet.
-    unreplaced: usize,
+    pub unreplaced: usize,
     /// An event since preflight may have filled a node.
     pub has_cluster_events: bool,
     /// A pod was OOM-killed at the new values.
-    oom_killed_at_target: bool,
+    pub oom_killed_at_target: bool,
     /// When a resize preempted a pod of another workload.
     preempted_at: Option<Instant>,
     pub violations: Vec<Violation>,
@@ -94,8 +90,8 @@ pub struct Checker {
 }
 
 impl Pod {
-    /// The resources in effect.
-    fn effective(&self) -> Value {
+    /// The resources in effect, or those that the container will start with.
+    pub fn effective(&self) -> Value {
         if self.status.is_null() { self.spec.clone() } else { self.status.clone() }
     }
 }
@@ -108,6 +104,12 @@ impl Checker {
             pods: BTreeMap::new(),
             run: None,
             read: BTreeSet::new(),
+            last_writer: String::new(),
+            writes: 0,
+            first_entries: BTreeMap::new(),
+            workload: Workload::new(),
+            startup: StartupState::default(),
+            coverage: BTreeSet::new(),
             desired: scenario.replicas,
             eligible_history: VecDeque::new(),
             allowed_history: VecDeque::new(),
@@ -124,10 +126,50 @@ impl Checker {
     /// Ends the setup: clears the trace and starts its clock.
     pub fn start(&mut self) {
         (self.started, self.trace, self.violations) = (Instant::now(), Vec::new(), Vec::new());
+        self.startup = StartupState::default();
     }
 
     pub fn log(&mut self, message: impl Into<String>) {
         self.trace.push((self.started.elapsed(), message.into()));
+    }
+
+    pub fn cover(&mut self, situation: impl Into<String>) {
+        self.coverage.insert(situation.into());
+    }
+
+    /// Counts an ending for each feature that the run used.
+    pub fn cover_ending(&mut self, ending: &str) {
+        let Some(run) = &self.run else { return };
+        let reached = |entry| self.first_entries.contains_key(entry);
+        let features = [
+            reached("adopting").then(|| format!("adopt {}", self.scenario.kind.name())),
+            run.has_adopt_command.then(|| "adopt command".to_owned()),
+            reached("persisting").then(|| format!("persist {:?}", self.scenario.policy.persist)),
+            run.startup_mode
+                .as_ref()
+                .filter(|_| reached("trialPodRequested") || reached("replacing"))
+                .map(|mode| format!("startup {mode}")),
+        ];
+        self.coverage.extend(features.into_iter().flatten().map(|feature| format!("{feature}: {ending}")));
+    }
+
+    /// Counts an event that hits an adoption or a startup check.
+    pub fn cover_phase(&mut self, event: &str) {
+        if self.workload.held_since.is_some() {
+            self.cover(format!("{event} while the workload is held"));
+        }
+        if self.startup.trial_pod.is_some() {
+            self.cover(format!("{event} while a trial pod exists"));
+        }
+        let is_replacing =
+            self.run.as_ref().is_some_and(|run| !run.ended && run.startup_mode.as_deref() == Some("replace"));
+        if is_replacing && self.first_entries.contains_key("replacing") {
+            self.cover(format!("{event} during a replacement"));
+        }
+    }
+
+    pub fn is_violated(&self, invariant: Invariant) -> bool {
+        self.violations.iter().any(|violation| violation.invariant == invariant)
     }
 
     pub fn violate(&mut self, invariant: Invariant, message: impl Into<String>) {
@@ -145,17 +187,21 @@ impl Checker {
 
     pub fn on_change(&mut self, plural: &str, before: Option<&Value>, after: Option<&Value>) {
         match plural {
+            "pods" if after.or(before).is_some_and(is_trial_pod) => self.on_trial_pod_change(before, after),
             "pods" => self.on_pod_change(before, after),
             "configmaps" => self.read_record(after),
             // kapr requested the eviction, whichever controller performs it.
             "evictionrequests" if before.is_none() => {
                 let pod = after.and_then(|object| object["spec"]["target"]["pod"]["name"].as_str());
                 if let Some(pod) = pod {
+                    self.check_eviction(pod);
                     self.on_eviction(pod);
                 }
             }
-            "deployments" | "statefulsets" | "replicasets" if after.is_some_and(|o| o["metadata"]["name"] == "web") => {
-                let replicas = after.and_then(|object| object["spec"]["replicas"].as_u64());
+            "deployments" | "statefulsets" | "replicasets" | "daemonsets" => {
+                let Some(workload) = after.filter(|object| object["metadata"]["name"] == "web") else { return };
+                self.on_workload_change(before, workload);
+                let replicas = workload["spec"]["replicas"].as_u64();
                 self.desired = replicas.and_then(|n| usize::try_from(n).ok()).unwrap_or(self.desired);
                 self.record_history();
             }
@@ -168,6 +214,11 @@ impl Checker {
         let uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
         let now = Instant::now();
         let seen = after.map(|object| parse_pod(object, self.pods.get(&uid), now));
+        if self.pods.get(&uid).is_some_and(|known| known.owned && known.live)
+            && seen.as_ref().is_none_or(|pod| !pod.live)
+        {
+            self.on_termination(&uid, is_preempted(object));
+        }
         let Some(mut pod) = seen else {
             if let Some(pod) = self.pods.get_mut(&uid) {
                 (pod.live, pod.ready, pod.changed) = (false, false, now);
@@ -176,6 +227,9 @@ impl Checker {
             return;
         };
         let known = self.pods.get(&uid).cloned();
+        if known.is_none() && pod.owned {
+            self.on_creation(&uid, &pod);
+        }
         if is_preempted(object) && !before.is_some_and(is_preempted) {
             self.log(format!("{} is preempted by a resize", pod.name));
             if !pod.owned && self.run.as_ref().is_some_and(|run| !run.rolls_back) {
@@ -207,6 +261,7 @@ impl Checker {
 
     /// kapr changed the resources in a pod's spec.
     fn on_resize(&mut self, uid: &str, known: &Pod, pod: &mut Pod) {
+        self.record_history();
         let Some(run) = self.run.clone() else {
             self.violate(Invariant::IntentRecorded, format!("{} was patched and there is no run", pod.name));
             return;
@@ -216,6 +271,9 @@ impl Checker {
                 Invariant::IntentRecorded,
                 format!("{} was patched and the record does not name it", pod.name),
             );
+        }
+        if !run.before.contains_key(uid) {
+            self.check_trial_comes_first(&pod.name);
         }
         // Restarting an unready pod costs no availability.
         if known.ready && self.restarts(known, pod) {
@@ -257,7 +315,6 @@ impl Checker {
 
     /// Whether the resize restarts the container.
     fn restarts(&self, before: &Pod, after: &Pod) -> bool {
-        use crate::scenario::Action;
         ["cpu", "memory"].into_iter().any(|resource| {
             let of = |block: &Value| ["requests", "limits"].map(|section| block[section][resource].clone());
             of(&before.status) != of(&after.spec)
@@ -310,8 +367,7 @@ impl Checker {
         // A rollback proceeds one pod at a time to free the capacity that replacements need.
         let rolls_back = self.run.as_ref().is_some_and(|run| run.rolls_back);
         let most = self.scenario.policy.max_unavailable.max(if rolls_back { self.unreplaced + 1 } else { 0 });
-        if unavailable > most && !self.violations.iter().any(|violation| violation.invariant == Invariant::Unavailable)
-        {
+        if unavailable > most && !self.is_violated(Invariant::Unavailable) {
             let evicted = if self.unreplaced > 0 { format!(", {} evicted", self.unreplaced) } else { String::new() };
             let message = format!("restarting: [{}]{evicted}; --max-unavailable is {most}", names.join(", "));
             self.violate(Invariant::Unavailable, message);
@@ -337,7 +393,12 @@ impl Checker {
         let now = Instant::now();
         let resized = |uid: &String| self.run.as_ref().is_some_and(|run| run.resized.contains(uid));
         let owned = self.owned();
-        let base = owned.iter().filter(|(uid, pod)| pod.ready || resized(uid)).count();
+        let raises_limit =
+            |pod: &Pod| self.run.as_ref().is_some_and(|run| memory_limit(&run.target) > memory_limit(&pod.spec));
+        let base = owned
+            .iter()
+            .filter(|(uid, pod)| pod.ready || resized(uid) || pod.was_oom_killed && raises_limit(pod))
+            .count();
         let healthy = owned.iter().filter(|(_, pod)| pod.ready || pod.unavailable).count() + self.unreplaced;
         let healthy = i64::try_from(healthy).unwrap_or(0);
         let budget = self.scenario.budget().unwrap_or(0);
@@ -348,69 +409,6 @@ impl Checker {
         trim_history(&mut self.eligible_history, now, keep);
         trim_history(&mut self.allowed_history, now, keep);
     }
-
-    /// Processes the record's new entries.
-    fn read_record(&mut self, after: Option<&Value>) {
-        let Some(object) = after.filter(|o| o["metadata"]["name"].as_str().is_some_and(|n| n.starts_with("kapr-")))
-        else {
-            return;
-        };
-        let writes = object["binaryData"].as_object().into_iter().flatten();
-        let writes = writes.filter(|(key, _)| key.starts_with('e') && !self.read.contains(*key));
-        let writes = writes.map(|(key, packed)| (key.clone(), unpack(packed))).collect::<Vec<_>>();
-        for (key, append) in writes {
-            self.read.insert(key);
-            for entry in append["entries"].as_array().into_iter().flatten() {
-                self.read_entry(entry);
-            }
-        }
-    }
-
-    fn read_entry(&mut self, entry: &Value) {
-        let kind = entry["entry"].as_str().unwrap_or_default();
-        if kind == "runStarted" {
-            let old = self.run.take().unwrap_or_default();
-            let kept = if entry["supersedes"].is_null() { Run::default() } else { old };
-            self.run = Some(Run {
-                steps: serde_json::from_value(entry["policy"]["steps"].clone()).unwrap_or_default(),
-                target: entry["target"]["app"].clone(),
-                intents: kept.intents,
-                before: kept.before,
-                ..Run::default()
-            });
-        }
-        let mut denied = None;
-        if let Some(run) = &mut self.run {
-            match kind {
-                "taken" => {
-                    run.step = entry["step"].as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or_default();
-                    let pods = entry["pods"].as_array().into_iter().flatten();
-                    run.intents.extend(pods.filter_map(|pod| pod["uid"].as_str()).map(str::to_owned));
-                }
-                "passed" => run.step = entry["step"].as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or(0) + 1,
-                "rollbackStarted" => (run.rolls_back, run.ended) = (true, false),
-                "ended" => {
-                    run.ended = true;
-                    entry["ending"]["outcome"].as_str().unwrap_or_default().clone_into(&mut run.ending);
-                }
-                "denied" => denied = Some(entry["cause"].clone()),
-                _ => {}
-            }
-        }
-        if !matches!(kind, "taken" | "leftAlone") {
-            let cause = entry["cause"]["reason"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
-            self.log(format!("record: {kind}{cause}"));
-        }
-        if let Some(cause) = denied
-            && !crate::invariants::can_cause(
-                &self.scenario,
-                cause["reason"].as_str().unwrap_or_default(),
-                self.oom_killed_at_target,
-            )
-        {
-            self.violate(Invariant::Denial, cause.to_string());
-        }
-    }
 }
 
 fn trim_history<T>(all: &mut VecDeque<(Instant, T)>, now: Instant, keep: Duration) {
@@ -418,13 +416,6 @@ fn trim_history<T>(all: &mut VecDeque<(Instant, T)>, now: Instant, keep: Duratio
     while all.len() > 1 && all[1].0 + keep < now {
         all.pop_front();
     }
-}
-
-fn unpack(packed: &Value) -> Value {
-    let bytes = STANDARD.decode(packed.as_str().unwrap_or_default()).unwrap_or_default();
-    let mut text = String::new();
-    GzDecoder::new(&bytes[..]).read_to_string(&mut text).expect("the record is gzipped JSON");
-    serde_json::from_str(&text).expect("the record is gzipped JSON")
 }
 
 fn is_preempted(pod: &Value) -> bool {
@@ -448,6 +439,7 @@ fn parse_pod(object: &Value, known: Option<&Pod>, now: Instant) -> Pod {
         live,
         ready: ready && live,
         down: status["containerStatuses"][0]["ready"] == false,
+        was_oom_killed: status["containerStatuses"][0]["lastState"]["terminated"]["reason"] == "OOMKilled",
         spec: object["spec"]["containers"][0]["resources"].clone(),
         status: status["containerStatuses"][0]["resources"].clone(),
         resize_pending: has_condition("PodResizePending") || !is_observed,

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::scenario::{Action, Behavior, INITIAL_RESOURCES, Scenario};
 
 pub const NAMESPACE: &str = "shop";
+pub const STRATEGIC_MERGE: &str = "application/strategic-merge-patch+json";
 pub const START: &str = "2026-12-01T08:00:00Z";
 
 pub fn reference(scenario: &Scenario) -> WorkloadRef {
@@ -53,6 +54,13 @@ pub async fn deploy(sandbox: &Sandbox, scenario: &Scenario) {
         resize_to_initial(sandbox, scenario).await;
     }
     for timed in &scenario.actions {
+        match timed.action {
+            Action::StartupMemory(needed) => {
+                sandbox.behave(NAMESPACE, "web-", move |pod| pod.startup_memory = Some(needed << 20))
+            }
+            Action::ImagePullFails => sandbox.behave(NAMESPACE, "web-", |pod| pod.image_pull_fails = true),
+            _ => {}
+        }
         let Action::PodBehavior(behavior) = timed.action else { continue };
         let view = sandbox.view();
         let pods = view.list("pods", NAMESPACE).into_iter().filter_map(|pod| pod["metadata"]["name"].as_str());
@@ -69,8 +77,7 @@ async fn resize_to_initial(sandbox: &Sandbox, scenario: &Scenario) {
     for pod in sandbox.view().list("pods", NAMESPACE).iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web") {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}/resize", pod["metadata"]["name"].as_str().unwrap());
         let body = json!({"spec": {"containers": [{"name": "app", "resources": initial_resources()}]}});
-        let kind = "application/strategic-merge-patch+json";
-        let _ = sandbox.request("PATCH", &path, kind, body.to_string().into()).await;
+        let _ = sandbox.request("PATCH", &path, STRATEGIC_MERGE, body.to_string().into()).await;
     }
     let back = |view: &kapr::sandbox::View| {
         let pods = view.list("pods", NAMESPACE);
@@ -119,42 +126,57 @@ fn set_behavior(sandbox: &Sandbox, behavior: Behavior, pod: &str) {
     });
 }
 
-fn objects(scenario: &Scenario) -> String {
-    let kind = scenario.kind.name();
-    let replicas = if scenario.kind == WorkloadKind::DaemonSet {
-        String::new()
-    } else {
-        format!("replicas: {}, ", scenario.replicas)
-    };
-    let restarts = scenario.actions.iter().find_map(|timed| match timed.action {
-        Action::RestartOnResize(resource) => {
-            Some(format!("resizePolicy: [{{resourceName: {resource}, restartPolicy: RestartContainer}}], "))
-        }
-        _ => None,
-    });
-    let class = if scenario.high_priority { "priorityClassName: high, " } else { "" };
-    let mut resources = initial_resources();
+pub fn workload_path(scenario: &Scenario) -> String {
+    format!("/apis/apps/v1/namespaces/{NAMESPACE}/{}s/web", scenario.kind.singular())
+}
+
+pub fn workload_manifest(scenario: &Scenario) -> Value {
+    let mut container = json!({"name": "app", "image": "x", "resources": initial_resources()});
     if scenario.template_has_values {
         let desired = serde_json::to_value(values(scenario, scenario.change).containers()["app"]).unwrap();
         for (section, values) in desired.as_object().unwrap() {
             for (resource, value) in values.as_object().unwrap() {
-                resources[section][resource] = value.clone();
+                container["resources"][section][resource] = value.clone();
             }
         }
     }
-    let template = format!(
-        "{{metadata: {{labels: {{app: web}}}}, spec: {{{class}terminationGracePeriodSeconds: 1, containers: [{{name: app, \
-         image: x, {}resources: {resources}}}]}}}}",
-        restarts.unwrap_or_default(),
-    );
+    for timed in &scenario.actions {
+        match timed.action {
+            Action::RestartOnResize(resource) => {
+                container["resizePolicy"] = json!([{"resourceName": resource, "restartPolicy": "RestartContainer"}])
+            }
+            Action::ImpliedMemoryRequest => {
+                drop(container["resources"]["requests"].as_object_mut().unwrap().remove("memory"))
+            }
+            _ => {}
+        }
+    }
+    let mut spec = json!({
+        "selector": {"matchLabels": {"app": "web"}},
+        "template": {
+            "metadata": {"labels": {"app": "web"}},
+            "spec": {"terminationGracePeriodSeconds": 1, "containers": [container]},
+        },
+    });
+    if scenario.high_priority {
+        spec["template"]["spec"]["priorityClassName"] = "high".into();
+    }
+    if scenario.kind != WorkloadKind::DaemonSet {
+        spec["replicas"] = scenario.replicas.into();
+    }
+    let metadata = json!({"name": "web", "namespace": NAMESPACE});
+    json!({"apiVersion": "apps/v1", "kind": scenario.kind.name(), "metadata": metadata, "spec": spec})
+}
+
+fn objects(scenario: &Scenario) -> String {
     let text = format!(
         "{{apiVersion: v1, kind: Namespace, metadata: {{name: {NAMESPACE}}}}}
 ---
 {{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {{name: high}}, value: 1000}}
 ---
-{{apiVersion: apps/v1, kind: {kind}, metadata: {{name: web, namespace: {NAMESPACE}}}, spec: {{{replicas}selector: \
-         {{matchLabels: {{app: web}}}}, template: {template}}}}}
-"
+{}
+",
+        workload_manifest(scenario)
     );
     text + &scenario.actions.iter().filter_map(|timed| extra_manifest(scenario, timed.action)).collect::<String>()
 }

@@ -27,11 +27,19 @@ pub struct FaultInjector {
     active: Mutex<Vec<(ApiFault, Instant)>>,
     kill_point: Mutex<Option<KillPoint>>,
     on_kill: Notify,
+    on_write: Notify,
 }
 
 impl FaultInjector {
     pub fn new(seed: u64, checker: Arc<Mutex<Checker>>) -> Self {
-        Self { seed, checker, active: Mutex::default(), kill_point: Mutex::default(), on_kill: Notify::new() }
+        Self {
+            seed,
+            checker,
+            active: Mutex::default(),
+            kill_point: Mutex::default(),
+            on_kill: Notify::new(),
+            on_write: Notify::new(),
+        }
     }
 
     pub fn inject(&self, api_fault: ApiFault, duration: Duration) {
@@ -48,6 +56,16 @@ impl FaultInjector {
         self.on_kill.notified().await;
     }
 
+    /// Resolves when the API server has handled a write of kapr.
+    pub async fn written(&self) {
+        self.on_write.notified().await;
+    }
+
+    /// Whether an API fault is active, or was within the last request timeout.
+    pub fn is_api_faulty(&self) -> bool {
+        self.active.lock().unwrap().iter().any(|(_, until)| Instant::now() < *until + Duration::from_secs(30))
+    }
+
     /// The name of the killed process.
     pub fn take_killed(&self) -> Option<String> {
         self.kill_point.lock().unwrap().take_if(|kill_point| kill_point.is_dead).map(|kill_point| kill_point.name)
@@ -57,9 +75,17 @@ impl FaultInjector {
         if seen.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
-        if matches!(phase, Phase::After(200..300)) && seen.is_write() && seen.path.ends_with("/eviction") {
+        if seen.is_write() && seen.path.ends_with("/eviction") {
             let pod = seen.path.rsplit('/').nth(1).unwrap_or_default();
-            self.checker.lock().unwrap().on_eviction(pod);
+            match phase {
+                Phase::Before => self.checker.lock().unwrap().check_eviction(pod),
+                Phase::After(200..300) => self.checker.lock().unwrap().on_eviction(pod),
+                Phase::After(_) => {}
+            }
+        }
+        if matches!(phase, Phase::After(_)) && seen.is_write() {
+            self.checker.lock().unwrap().writes += 1;
+            self.on_write.notify_one();
         }
         if self.is_kill_point(phase, seen) {
             self.on_kill.notify_one();
@@ -68,14 +94,19 @@ impl FaultInjector {
         let now = Instant::now();
         let active = self.active.lock().unwrap();
         let api_fault = active.iter().filter(|(_, until)| now < *until).map(|(api_fault, _)| *api_fault).next_back();
-        api_fault.map_or(Fault::None, |api_fault| self.fault(api_fault, phase, seen))
+        let fault = api_fault.map_or(Fault::None, |api_fault| self.fault(api_fault, phase, seen));
+        let deleted_pod = seen.path.split_once("/pods/").filter(|_| phase == Phase::Before && seen.method == "DELETE");
+        if let Some((_, name)) = deleted_pod {
+            self.checker.lock().unwrap().on_deletion(name);
+        }
+        fault
     }
 
     fn is_kill_point(&self, phase: Phase, seen: &Seen) -> bool {
         let mut kill_point = self.kill_point.lock().unwrap();
         let Some(kill_point) = kill_point.as_mut().filter(|kill_point| !kill_point.is_dead) else { return false };
-        let name = format!("fieldManager={}", kill_point.name);
-        if phase == Phase::Before && seen.is_write() && seen.query.split('&').any(|pair| pair == name) {
+
+        if phase == Phase::Before && seen.is_write() && seen.user_agent == kill_point.name {
             kill_point.writes = kill_point.writes.saturating_sub(1);
             if kill_point.writes == 0 {
                 kill_point.at.get_or_insert(seen.number);

@@ -1,4 +1,5 @@
-//! The invariants, and the checks that run when a run ends. `checker.rs` checks every object change, and
+//! The invariants, and the checks that run when a run ends. `checker.rs`, `persistence.rs` and `startup.rs` check every
+//! object change, `probe.rs` checks the final state, and
 //! `simulation.rs` checks waits.
 
 use std::time::Duration;
@@ -9,8 +10,10 @@ use kapr::core::share::Share;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::checker::{Checker, OBSERVATION_LAG, Pod, Run, difference};
+use crate::checker::{Checker, OBSERVATION_LAG, Pod, difference};
+use crate::record::Run;
 use crate::scenario::{Action, ApiFault, Behavior, Scenario};
+use crate::startup::can_start;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Invariant {
@@ -27,6 +30,16 @@ pub enum Invariant {
     Denial,
     SameResult,
     NoPanic,
+    NoPodReplaced,
+    NotLeftHeld,
+    HoldBounded,
+    TemplateRestored,
+    NewPodValues,
+    OldManifest,
+    TrialPodIsolated,
+    TrialPodFirst,
+    TrialPodDeleted,
+    StartupVerified,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,16 +60,33 @@ impl Invariant {
             Self::NoPendingResize => "no resize is left pending when a run ends",
             Self::Terminates => "a run ends, or reports what it is waiting for",
             Self::WaitDeadline => "no wait exceeds its reported deadline",
-            Self::Validated => "after validation every pod has the values, or is reported with exit code 8",
+            Self::Validated => "after validation every pod has the values, or is reported with a non-zero exit code",
             Self::Denial => "a revision is denied only for a failure that it can have caused",
             Self::SameResult => "an interrupted run has the same result as an uninterrupted one",
             Self::NoPanic => "nothing panics",
+            Self::NoPodReplaced => "no pod is replaced, except by a requested eviction",
+            Self::NotLeftHeld => "the workload is not left paused or partitioned when a command returns",
+            Self::HoldBounded => "a running command holds the workload for a bounded time",
+            Self::TemplateRestored => "a run that does not persist its values leaves the template as it was",
+            Self::NewPodValues => "new pods get exactly the values that were persisted",
+            Self::OldManifest => "the old manifest restores the old values after adopt",
+            Self::TrialPodIsolated => "a trial pod exists only on request, and is never Ready or controlled",
+            Self::TrialPodFirst => "no live pod or template changes before the trial pod has passed",
+            Self::TrialPodDeleted => "no trial pod is left when a run ends",
+            Self::StartupVerified => "values that cannot start never pass the startup check and are never kept",
         }
     }
 }
 
-/// Whether the new values can have caused this failure. `oom_killed_at_target`: a pod was OOM-killed at the new values.
-pub fn can_cause(scenario: &Scenario, cause: &str, oom_killed_at_target: bool) -> bool {
+/// Whether the new values can have caused this failure.
+pub fn can_cause(checker: &Checker, cause: &str) -> bool {
+    let (scenario, oom_killed_at_target) = (&checker.scenario, checker.oom_killed_at_target);
+    let old_values_start = checker.run.as_ref().is_some_and(|run| can_start(scenario, &run.template_before));
+    // On 1.34 a resize cannot rescue a pod from an OOM crash loop, so only a new pod can show whether the old values start.
+    let has_no_control = scenario.minor == 34 && scenario.change.ends_with("memory=96Mi");
+    // A container that restarts at a limit below its startup memory crash-loops.
+    let crash_loops =
+        checker.owned().iter().any(|(_, pod)| pod.resized_by_kapr && !pod.ready && !can_start(scenario, &pod.spec));
     let behavior = |is: fn(&Behavior) -> bool| {
         scenario.has(|action| matches!(action, Action::PodBehavior(behavior) if is(behavior)))
     };
@@ -85,7 +115,10 @@ pub fn can_cause(scenario: &Scenario, cause: &str, oom_killed_at_target: bool) -
             silent || restarts || behavior(|n| matches!(n, Behavior::UnreadyAfterResize | Behavior::CrashesAfterResize))
         }
         // An OOM kill before the resize reached the pod is unrelated.
-        "Unhealthy" => oom_killed_at_target || behavior(|n| matches!(n, Behavior::CrashesAfterResize)),
+        "Unhealthy" => oom_killed_at_target || crash_loops || behavior(|n| matches!(n, Behavior::CrashesAfterResize)),
+        "StartupFailed" => {
+            oom_killed_at_target || checker.startup.created_unstartable_pod && (old_values_start || has_no_control)
+        }
         _ => false,
     }
 }
@@ -106,7 +139,7 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
         let is_wanted = || run.before.get(uid).is_some_and(|before| is_mix_of(&pod.spec, before, &run.target));
         let is_meaningful =
             !scenario.has(|action| matches!(action, Action::PodBehavior(Behavior::Diverges))) || !is_wanted();
-        if resized && pod.resized_by_kapr && pod.resize_pending && pod.spec != pod.status && is_meaningful {
+        if resized && pod.resized_by_kapr && pod.resize_pending && pod.spec != pod.effective() && is_meaningful {
             let message = format!("{}: status and spec differ: {}", pod.name, difference(&pod.status, &pod.spec));
             violations.push((Invariant::NoPendingResize, message));
         }
@@ -114,7 +147,9 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
     match ending {
         Ending::RolledBack { .. } | Ending::RollbackIncomplete { .. } => {
             for (uid, pod) in &undisturbed {
-                let Some(before) = run.before.get(uid) else { continue };
+                // A template that could not be restored keeps creating pods with the new values. That is reported separately.
+                let is_from_template = !run.intents.contains(uid) && checker.workload.template != run.template_before;
+                let Some(before) = run.before.get(uid).filter(|_| !is_from_template) else { continue };
                 if (*before != pod.spec || *before != pod.status) && named(uid).is_none() {
                     let other = if *before == pod.spec { &pod.status } else { &pod.spec };
                     let message = format!("{}: before and now {}", pod.name, difference(before, other));
@@ -157,7 +192,7 @@ fn check_validated(run: &Run, pods: &[&(String, Pod)], unrequired: usize, result
     let lacks = known.filter(|(_, pod)| !contains(&pod.status, &run.target)).collect::<Vec<_>>();
 
     let named =
-        |uid: &str| result.exit_code == 8 && result.pods.iter().any(|pod| &*pod.uid == uid && reports_problem(pod));
+        |uid: &str| result.exit_code != 0 && result.pods.iter().any(|pod| &*pod.uid == uid && reports_problem(pod));
     let silent = lacks.iter().filter(|(uid, _)| !named(uid)).map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
     (silent.len() > unrequired).then(|| {
         let exit = result.exit_code;
@@ -175,6 +210,7 @@ fn is_mix_of(spec: &Value, one: &Value, other: &Value) -> bool {
     })
 }
 
+/// Whether `actual` has every value of `target`.
 pub fn contains(actual: &Value, target: &Value) -> bool {
     ["requests", "limits"].into_iter().all(|section| {
         let desired = target[section].as_object().into_iter().flatten();

@@ -13,13 +13,23 @@ mod environment;
 #[cfg(test)]
 mod faults;
 #[cfg(test)]
+mod generator;
+#[cfg(test)]
 mod invariants;
+#[cfg(test)]
+mod persistence;
+#[cfg(test)]
+mod probe;
+#[cfg(test)]
+mod record;
 #[cfg(test)]
 mod scenario;
 #[cfg(test)]
 mod shrink;
 #[cfg(test)]
 mod simulation;
+#[cfg(test)]
+mod startup;
 #[cfg(test)]
 mod verdict;
 
@@ -36,6 +46,31 @@ mod tests {
     use crate::verdict::evaluate;
 
     const DEFAULT_SEEDS: u64 = 500;
+    /// What the default seeds must reach, so that the invariants cannot hold vacuously.
+    const REQUIRED_COVERAGE: [&str; 22] = [
+        "adopt Deployment: Persisted",
+        "adopt StatefulSet: Persisted",
+        "adopt DaemonSet: Persisted",
+        "adopt Deployment: RolledBack (Asked)",
+        "adopt command: Persisted",
+        "hold: the manifest is delivered",
+        "persist Pods: ValidatedAwaitingPersistence",
+        "persist AdmissionOnNextPodTemplateChange: ValidatedAwaitingPersistence",
+        "startup pod: Persisted",
+        "startup pod: RolledBack (StartupFailed)",
+        "startup pod: RolledBack (StartupInconclusive)",
+        "startup replace: Persisted",
+        "startup replace: RolledBack (StartupFailed)",
+        "startup replace: RolledBack (StartupInconclusive)",
+        "kill while the workload is held",
+        "kill while a trial pod exists",
+        "takeover while the workload is held",
+        "takeover while a trial pod exists",
+        "takeover during a replacement",
+        "API fault while the workload is held",
+        "probe: new pod after Persisted",
+        "probe: old manifest",
+    ];
     const REGRESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/regressions");
 
     fn env_number(name: &str) -> Option<u64> {
@@ -48,31 +83,33 @@ mod tests {
         serde_json::from_str(text).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
     }
 
-    /// The failing seeds, by invariant.
-    fn evaluate_all(first: u64, count: u64) -> BTreeMap<Invariant, Vec<u64>> {
-        let (next, found) = (AtomicU64::new(first), Mutex::new(BTreeMap::<Invariant, Vec<u64>>::new()));
+    #[derive(Default)]
+    struct Summary {
+        failing_seeds: BTreeMap<Invariant, BTreeSet<u64>>,
+        /// The number of scenarios that reached each situation.
+        coverage: BTreeMap<String, usize>,
+    }
+
+    fn evaluate_all(first: u64, count: u64) -> Summary {
+        let (next, summary) = (AtomicU64::new(first), Mutex::new(Summary::default()));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         std::thread::scope(|scope| {
             for _ in 0..cores {
                 scope.spawn(|| {
                     while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|s| *s < first + count) {
-                        let invariants = evaluate(&Scenario::of(seed))
-                            .violations
-                            .iter()
-                            .map(|violation| violation.invariant)
-                            .collect::<BTreeSet<_>>();
-                        for invariant in invariants {
-                            found.lock().unwrap().entry(invariant).or_default().push(seed);
+                        let verdict = evaluate(&Scenario::of(seed));
+                        let mut summary = summary.lock().unwrap();
+                        for violation in verdict.violations {
+                            summary.failing_seeds.entry(violation.invariant).or_default().insert(seed);
+                        }
+                        for situation in verdict.coverage {
+                            *summary.coverage.entry(situation).or_default() += 1;
                         }
                     }
                 });
             }
         });
-        let mut found = found.into_inner().unwrap();
-        for seeds in found.values_mut() {
-            seeds.sort_unstable();
-        }
-        found
+        summary.into_inner().unwrap()
     }
 
     #[test]
@@ -89,7 +126,11 @@ mod tests {
         }
         let (first, count) = (env_number("FIRST_SEED").unwrap_or(1), env_number("SEEDS").unwrap_or(DEFAULT_SEEDS));
         let started = std::time::Instant::now();
-        let found = evaluate_all(first, count);
+        let Summary { failing_seeds: found, coverage } = evaluate_all(first, count);
+        let elapsed = started.elapsed();
+        for (situation, scenarios) in &coverage {
+            println!("{scenarios:6}  {situation}");
+        }
         let violations = found.values().flatten().collect::<BTreeSet<_>>().len();
         for (invariant, seeds) in &found {
             println!("{} scenarios: {}: {seeds:?}", seeds.len(), invariant.description());
@@ -103,8 +144,13 @@ mod tests {
             println!("to keep it as a test, write this to tests/simulator/regressions/NAME.json:");
             println!("{}", serde_json::to_string(&minimal).unwrap());
         }
-        println!("{count} scenarios from seed {first} in {:.1?}, {violations} with violations", started.elapsed());
+        println!("{count} scenarios from seed {first} in {elapsed:.1?}, {violations} with violations");
         assert_eq!(violations, 0, "invariants were violated");
+        if first == 1 && count >= DEFAULT_SEEDS {
+            let missing =
+                REQUIRED_COVERAGE.iter().filter(|situation| !coverage.contains_key(**situation)).collect::<Vec<_>>();
+            assert!(missing.is_empty(), "no scenario reached {missing:?}");
+        }
     }
 
     /// Minimized scenarios that once violated an invariant.

@@ -1,29 +1,17 @@
-//! A scenario generated from a seed: the cluster, the rollout, and the events during it. Serde aliases read files with
+//! A scenario: the cluster, the rollout, and the events during it. Serde aliases read files with
 //! earlier names.
 
 use std::fmt;
 use std::time::Duration;
 
-use kapr::core::policy::{OnDeferred, OnInfeasible, Policy};
+use kapr::core::policy::Policy;
+use kapr::core::startup::StartupMode;
 use kapr::core::workload::WorkloadKind;
 use serde::{Deserialize, Serialize};
-
-use crate::dice::Dice;
 
 /// The resources in the pod template.
 pub const INITIAL_RESOURCES: [(&str, &str, &str); 3] =
     [("requests", "cpu", "100m"), ("requests", "memory", "64Mi"), ("limits", "memory", "128Mi")];
-
-/// `--set` values: increases, decreases, and changes that can fail.
-const CHANGES: [&str; 7] = [
-    "app=requests.cpu=150m",
-    "app=requests.cpu=150m",
-    "app=requests.cpu=30m",
-    "app=requests.cpu=300m",
-    "app=limits.memory=256Mi",
-    "app=requests.cpu=120m,limits.memory=192Mi",
-    "app=limits.memory=96Mi",
-];
 
 /// The values of a superseding rollout.
 pub const SUPERSEDING_CHANGE: &str = "app=requests.cpu=170m";
@@ -58,13 +46,30 @@ pub struct Scenario {
     pub actions: Vec<TimedAction>,
 }
 
-/// An initial condition (`at` is `None`), or an event at that time after the start.
+/// An initial condition (`at` is `None`), or an event that long after the start or after its trigger.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
 pub struct TimedAction {
     pub at: Option<Duration>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<Trigger>,
     #[serde(alias = "what")]
     pub action: Action,
+}
+
+/// A point in kapr's work. An adoption takes milliseconds, so an event at a random time would rarely hit it.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Trigger {
+    /// The first record entry of this kind, or of this phase of the startup check.
+    pub entry: &'static str,
+    /// How many further writes kapr makes first.
+    pub writes: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AdoptFlags {
+    pub verify_startup: Option<StartupMode>,
+    pub hold: bool,
 }
 
 /// Selects a pod by index, among the resized pods or among all.
@@ -98,6 +103,14 @@ pub enum Action {
     MemoryUsage(i64),
     #[serde(alias = "Behaves")]
     PodBehavior(Behavior),
+    /// The template has no memory request, so the API server defaults it to the limit.
+    ImpliedMemoryRequest,
+    /// With a lower limit, in MiB, a container is OOM-killed while starting. The initial pods are already running.
+    StartupMemory(i64),
+    /// New pods stay in `ImagePullBackOff`.
+    ImagePullFails,
+    /// Runs `adopt` once a run has been validated.
+    AdoptAfterRollout(AdoptFlags),
 
     #[serde(alias = "Dies")]
     DeletePod(PodSelector),
@@ -115,6 +128,8 @@ pub enum Action {
     Scale(usize),
     #[serde(alias = "TemplateChanges")]
     ChangeTemplate,
+    /// Applies the manifest that `adopt --hold` is waiting for.
+    DeliverManifest,
     #[serde(alias = "NodeSilent")]
     StopKubelet {
         node: usize,
@@ -195,118 +210,25 @@ impl Action {
     }
 }
 
-fn pick<T: Copy>(dice: &mut Dice, all: &[T]) -> T {
-    all[usize::try_from(dice.roll(all.len() as u64)).unwrap()]
-}
-
-fn number(dice: &mut Dice, from: usize, to: usize) -> usize {
-    from + usize::try_from(dice.roll((to - from + 1) as u64)).unwrap()
-}
-
-const fn seconds(number: u64) -> Duration {
-    Duration::from_secs(number)
-}
-
 impl Scenario {
-    pub fn of(seed: u64) -> Self {
-        let dice = &mut Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
-        dice.roll(2);
-        let kinds = [
-            WorkloadKind::Deployment,
-            WorkloadKind::Deployment,
-            WorkloadKind::StatefulSet,
-            WorkloadKind::ReplicaSet,
-            WorkloadKind::DaemonSet,
-        ];
-        let kind = pick(dice, &kinds);
-        let nodes = number(dice, 1, 4);
-        let replicas = if kind == WorkloadKind::DaemonSet { nodes } else { number(dice, 1, 12) };
-        let has_spare_capacity = dice.roll(2) == 0;
-        let needed = 100 * replicas.div_ceil(nodes);
-        let node_cpu = if has_spare_capacity { 16_000 } else { needed + number(dice, 0, 6) * 50 };
-        let change = pick(dice, &CHANGES);
-        let evicts = kind != WorkloadKind::DaemonSet && dice.roll(6) == 0;
-        let mut scenario = Self {
-            seed,
-            minor: pick(dice, &[34, 37, 37, 38, 38]),
-            kind,
-            replicas,
-            nodes,
-            node_cpu,
-            high_priority: dice.roll(2) == 0,
-            template_has_values: evicts,
-            change,
-            policy: policy(dice, evicts),
-            in_fleet: seed.is_multiple_of(3),
-            enforces_preflight: true,
-            actions: Vec::new(),
-        };
-        scenario.add_initial_conditions(dice);
-        // Only preflight can prevent the first preemption.
-        scenario.enforces_preflight = scenario.minor == 38 || seed.is_multiple_of(2);
-        // One scenario in four has only interruptions, for comparison with an uninterrupted run.
-        let only_interrupted = dice.roll(4) == 0;
-        for _ in 0..number(dice, 0, 5) {
-            let action = if only_interrupted || dice.roll(3) == 0 { interruption(dice) } else { cluster_event(dice) };
-            if only_interrupted && !action.is_interruption() {
-                continue;
-            }
-            let at = Some(Duration::from_millis(dice.roll(60_000)));
-            scenario.actions.push(TimedAction { at, action });
-        }
-        scenario.actions.sort_by_key(|timed| timed.at);
-        scenario
-    }
-
-    fn add_initial_conditions(&mut self, dice: &mut Dice) {
-        let evicts = self.template_has_values;
-        let mut add = |action| self.actions.push(TimedAction { at: None, action });
-        if dice.roll(3) == 0 {
-            add(Action::Budget { max_unavailable: number(dice, 1, 2) });
-        }
-        if dice.roll(3) == 0 {
-            add(Action::OtherWorkload { replicas: number(dice, 1, 4), cpu: number(dice, 1, 4) * 50 });
-        }
-        if dice.roll(10) == 0 && !evicts {
-            add(Action::CpuFloor);
-        }
-        let restarts = dice.roll(3) == 0;
-        if restarts {
-            add(Action::RestartOnResize(pick(dice, &["cpu", "memory"])));
-            if dice.roll(2) == 0 {
-                let slow = [Behavior::SlowRestart(3), Behavior::SlowRestart(15), Behavior::SlowKubelet(8)];
-                add(Action::PodBehavior(pick(dice, &slow)));
-            }
-        }
-        if dice.roll(4) == 0 {
-            add(Action::MemoryUsage(pick(dice, &[90, 100, 110])));
-        }
-        if dice.roll(3) == 0 {
-            let behaviors = [
-                Behavior::SlowKubelet(5),
-                Behavior::SlowKubelet(25),
-                Behavior::IgnoresResize,
-                Behavior::NeverActuates,
-                Behavior::CrashesAfterResize,
-                Behavior::UnreadyAfterResize,
-                Behavior::SlowToBeReady(8),
-                Behavior::Diverges,
-            ];
-            let behavior = pick(dice, &behaviors);
-            // With diverging values, such a container would restart forever.
-            if !(restarts && behavior == Behavior::Diverges) {
-                add(Action::PodBehavior(behavior));
-            }
-        }
-    }
-
     /// Upper bound on the time in which kapr cannot observe the cluster.
     pub fn blackout(&self) -> Duration {
-        seconds(self.actions.iter().map(|timed| timed.action.blackout()).sum())
+        Duration::from_secs(self.actions.iter().map(|timed| timed.action.blackout()).sum())
     }
 
     pub fn has(&self, is: impl Fn(&Action) -> bool) -> bool {
         self.actions.iter().any(|timed| is(&timed.action))
+    }
+
+    pub fn adopt_flags(&self) -> Option<AdoptFlags> {
+        self.actions
+            .iter()
+            .find_map(|timed| if let Action::AdoptAfterRollout(flags) = timed.action { Some(flags) } else { None })
+    }
+
+    /// Whether it uses `--persist`, `adopt` or `--verify-startup`.
+    pub fn has_persistence(&self) -> bool {
+        !self.policy.persist.is_none() || self.policy.verify_startup.is_some() || self.adopt_flags().is_some()
     }
 
     pub fn budget(&self) -> Option<usize> {
@@ -327,67 +249,12 @@ impl Scenario {
         let restart = longest(|action| {
             if let Action::PodBehavior(Behavior::SlowRestart(seconds)) = action { Some(seconds) } else { None }
         });
-        seconds(kubelet + restart) >= self.policy.resize_timeout
+        Duration::from_secs(kubelet + restart) >= self.policy.resize_timeout
     }
 
     pub fn is_only_interrupted(&self) -> bool {
         let mut later = self.actions.iter().filter(|timed| timed.at.is_some()).peekable();
         later.peek().is_some() && later.all(|timed| timed.action.is_interruption())
-    }
-}
-
-fn policy(dice: &mut Dice, evicts: bool) -> Policy {
-    let steps =
-        pick(dice, &["1,100%", "1,50%,100%", "10%,25%,100%", "100%", "2,4,100%", "1,50%", "3", "25%,50%,75%,100%"]);
-    Policy {
-        steps: steps.parse().unwrap(),
-        pause: seconds(pick(dice, &[0, 2, 5, 20])),
-        min_ready: seconds(pick(dice, &[0, 1, 2, 10])),
-        max_in_flight: pick(dice, &[1, 2, 32]),
-        max_unavailable: pick(dice, &[1, 1, 2, 6]),
-        resize_timeout: seconds(pick(dice, &[20, 40, 60])),
-        deferred_timeout: seconds(pick(dice, &[15, 30, 60])),
-        on_deferred: match dice.roll(3) {
-            0 => OnDeferred::Fail,
-            1 if evicts => OnDeferred::Evict,
-            _ => OnDeferred::Skip,
-        },
-        on_infeasible: if evicts && dice.roll(2) == 0 { OnInfeasible::Evict } else { OnInfeasible::Fail },
-        ..Policy::default()
-    }
-}
-
-fn selector(dice: &mut Dice) -> PodSelector {
-    PodSelector { resized: dice.roll(2) == 0, index: number(dice, 0, 11) }
-}
-
-fn cluster_event(dice: &mut Dice) -> Action {
-    match dice.roll(12) {
-        0 | 1 => Action::DeletePod(selector(dice)),
-        2 => Action::EvictPod(selector(dice)),
-        3 => Action::OomKill(selector(dice)),
-        4 => Action::ResizePod(selector(dice), pick(dice, &["77m", "100m", "200m"])),
-        5 => Action::DebugPod(selector(dice)),
-        6 | 7 => Action::Scale(number(dice, 0, 14)),
-        8 => Action::ChangeTemplate,
-        9 => Action::StopKubelet { node: number(dice, 1, 4), seconds: pick(dice, &[10, 30, 90]) },
-        _ => {
-            let api_faults = [ApiFault::Latency, ApiFault::Errors, ApiFault::DroppedResponses, ApiFault::Hang];
-            Action::ApiFault(pick(dice, &api_faults), pick(dice, &[5, 30]))
-        }
-    }
-}
-
-fn interruption(dice: &mut Dice) -> Action {
-    match dice.roll(9) {
-        0 => Action::ClockJump(pick(dice, &[-300, -20, 20, 300, 3600])),
-        1 | 2 => Action::KillAtWrite { write: number(dice, 1, 5), after: dice.roll(2) == 0 },
-        3 => Action::Suspend(pick(dice, &[3, 10, 50, 120])),
-        4 => Action::Signal,
-        5 => Action::RunCommand(UserCommand::Resume),
-        6 => Action::RunCommand(UserCommand::Supersede),
-        7 => Action::RunCommand(UserCommand::RollBack),
-        _ => Action::RunCommand(UserCommand::Abort),
     }
 }
 
@@ -422,10 +289,16 @@ impl fmt::Display for Scenario {
             policy.max_in_flight,
             policy.max_unavailable,
         )?;
+        if self.has_persistence() {
+            write!(f, " --persist {:?} --verify-startup {:?}", policy.persist, policy.verify_startup)?;
+        }
         for timed in &self.actions {
             match timed.at {
                 None => write!(f, "\n  initially: {:?}", timed.action)?,
                 Some(at) => write!(f, "\n  at {:.1} s: {:?}", at.as_secs_f32(), timed.action)?,
+            }
+            if let Some(Trigger { entry, writes }) = timed.after {
+                write!(f, ", counted from write {writes} after {entry}")?;
             }
         }
         Ok(())

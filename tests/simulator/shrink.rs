@@ -28,7 +28,7 @@ pub fn shrink(scenario: &Scenario, invariant: Invariant) -> Scenario {
 fn is_notable(line: &str) -> bool {
     let usual = ["Chosen", "Pending", "InProgress", "Applied", "Ready", "Restored"];
     !line.contains(" reports: ")
-        || !(line.contains("waits for") || usual.iter().any(|state| line.contains(&format!(" is {state} "))))
+        || !(line.contains("reports: waits for") || usual.iter().any(|state| line.contains(&format!(" is {state} "))))
 }
 
 pub fn format_trace(scenario: &Scenario, verdict: &Verdict, invariant: Invariant) -> String {

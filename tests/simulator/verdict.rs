@@ -1,6 +1,7 @@
 //! Runs one scenario. If its only events are interruptions, compares the result with an uninterrupted run.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use crate::simulation::{Outcome, simulate};
 pub struct Verdict {
     pub violations: Vec<Violation>,
     pub trace: Vec<(Duration, String)>,
+    pub coverage: BTreeSet<String>,
 }
 
 pub fn evaluate(scenario: &Scenario) -> Verdict {
@@ -19,7 +21,7 @@ pub fn evaluate(scenario: &Scenario) -> Verdict {
         Ok(outcome) => outcome,
         Err(panic) => return panicked(&*panic),
     };
-    let Outcome { mut violations, mut trace, end } = outcome;
+    let Outcome { mut violations, mut trace, coverage, end } = outcome;
     if violations.is_empty() && scenario.is_only_interrupted() && !scenario.is_timing_sensitive() {
         let mut undisturbed = scenario.clone();
         undisturbed.actions.retain(|timed| timed.at.is_none());
@@ -30,11 +32,15 @@ pub fn evaluate(scenario: &Scenario) -> Verdict {
             violations.push(Violation { invariant: Invariant::SameResult, message });
         }
     }
-    Verdict { violations, trace }
+    Verdict { violations, trace, coverage }
 }
 
 fn panicked(panic: &(dyn Any + Send)) -> Verdict {
     let message = panic.downcast_ref::<String>().cloned();
     let message = message.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default();
-    Verdict { violations: vec![Violation { invariant: Invariant::NoPanic, message }], trace: Vec::new() }
+    Verdict {
+        violations: vec![Violation { invariant: Invariant::NoPanic, message }],
+        trace: Vec::new(),
+        coverage: BTreeSet::new(),
+    }
 }

@@ -1,5 +1,8 @@
 //! The event loop of one scenario: starts kapr processes and injects events until the run has ended.
 
+mod events;
+
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,20 +11,20 @@ use std::time::Duration;
 
 use kapr::core::control::ControlAction;
 use kapr::core::rollout::event::Event;
-use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::RunResult;
-use kapr::core::workload::WorkloadKind;
+use kapr::core::rollout::outcome::{Conclusion, RunResult, Stop};
 use kapr::engine::Failed;
 use kapr::sandbox::Sandbox;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::actor::{Actor, Invocation, WallClock};
 use crate::checker::Checker;
-use crate::environment::{self, NAMESPACE, reference};
+use crate::environment;
 use crate::faults::FaultInjector;
 use crate::invariants::{Invariant, Violation, check_end, wait_tolerance};
-use crate::scenario::{self, Action, PodSelector, SUPERSEDING_CHANGE, Scenario};
+use crate::probe::Probe;
+use crate::record::Run;
+use crate::scenario::{Action, AdoptFlags, Scenario, TimedAction};
 
 /// A run that has not ended this long after the last event is stuck.
 const MAX_DURATION: Duration = Duration::from_mins(20);
@@ -36,7 +39,8 @@ const MAX_PROCESSES: usize = 40;
 pub struct Outcome {
     pub violations: Vec<Violation>,
     pub trace: Vec<(Duration, String)>,
-    /// The run's ending, and the sorted spec and status resources of its pods.
+    pub coverage: BTreeSet<String>,
+    /// The run's ending and the template's resources, and the sorted spec and status resources of the pods.
     pub end: (String, Vec<(String, String)>),
 }
 
@@ -46,7 +50,18 @@ pub fn simulate(scenario: &Scenario) -> Outcome {
     runtime.block_on(async {
         let mut simulation = Simulation::new(scenario).await;
         simulation.run().await;
-        simulation.outcome()
+        let end = simulation.final_state();
+        if scenario.has_persistence() {
+            let Simulation { sandbox, checker, exit_code, .. } = &simulation;
+            Probe { sandbox, scenario, checker, exit_code: *exit_code }.run().await;
+        }
+        let checker = simulation.checker();
+        Outcome {
+            violations: checker.violations.clone(),
+            trace: checker.trace.clone(),
+            coverage: checker.coverage.clone(),
+            end,
+        }
     })
 }
 
@@ -54,6 +69,7 @@ type Work = Pin<Box<dyn Future<Output = Result<RunResult, Failed<String>>>>>;
 
 struct Process {
     actor: Arc<Actor>,
+    invocation: Invocation,
     work: Work,
     /// The process is not polled until then, as after SIGSTOP.
     suspended_until: Option<Instant>,
@@ -70,8 +86,16 @@ struct Simulation {
     actors: usize,
     /// Preflight refused the run.
     refused: bool,
-    /// Future actions, in reverse order.
-    scheduled: Vec<scenario::TimedAction>,
+    /// `adopt` was refused.
+    adopt_refused: bool,
+    /// How often a command stopped with a refusal. After the second time, the user rolls back.
+    refusals: usize,
+    /// Of the command that ended the run.
+    exit_code: Option<u8>,
+    /// Future actions, in order of time.
+    scheduled: Vec<(Instant, Action)>,
+    /// Actions whose trigger has not been reached.
+    untriggered: Vec<TimedAction>,
     kubelet_restarts: Vec<(Instant, String)>,
     resume_at: Instant,
     last: Instant,
@@ -92,8 +116,9 @@ impl Simulation {
         sandbox.intercept(Some(Arc::new(move |phase, seen| injector.intercept(phase, seen))));
         checker.lock().unwrap().start();
         let now = Instant::now();
-        let mut scheduled = scenario.actions.iter().filter(|timed| timed.at.is_some()).cloned().collect::<Vec<_>>();
-        scheduled.reverse();
+        let (untriggered, timed) =
+            scenario.actions.iter().cloned().partition::<Vec<_>, _>(|timed| timed.after.is_some());
+        let scheduled = timed.iter().filter_map(|timed| Some((now + timed.at?, timed.action))).collect();
         Self {
             scenario: scenario.clone(),
             sandbox,
@@ -104,6 +129,10 @@ impl Simulation {
             processes: Vec::new(),
             actors: 0,
             refused: false,
+            adopt_refused: false,
+            refusals: 0,
+            exit_code: None,
+            untriggered,
             scheduled,
             kubelet_restarts: Vec::new(),
             resume_at: now,
@@ -118,10 +147,11 @@ impl Simulation {
     async fn run(&mut self) {
         loop {
             let now = Instant::now();
-            while self.scheduled.last().is_some_and(|timed| self.started + timed.at.unwrap() <= now) {
-                let timed = self.scheduled.pop().unwrap();
+            self.schedule_triggered(now);
+            while self.scheduled.first().is_some_and(|(at, _)| *at <= now) {
+                let (_, action) = self.scheduled.remove(0);
                 self.last = now;
-                self.apply(timed.action).await;
+                self.apply(action).await;
             }
             let (woken, asleep) =
                 std::mem::take(&mut self.kubelet_restarts).into_iter().partition::<Vec<_>, _>(|(at, _)| *at <= now);
@@ -144,18 +174,37 @@ impl Simulation {
             tokio::select! {
                 biased;
                 () = self.faults.killed() => self.killed(),
+                () = self.faults.written(), if !self.untriggered.is_empty() => {}
                 (index, result) = next_exit(&mut self.processes) => self.ended(index, &result),
                 () = tokio::time::sleep_until(until) => {}
             }
         }
     }
 
+    fn schedule_triggered(&mut self, now: Instant) {
+        let checker = self.checker.lock().unwrap();
+        let is_reached = |timed: &mut TimedAction| {
+            timed.after.is_some_and(|after| {
+                checker.first_entries.get(after.entry).is_some_and(|writes| checker.writes > writes + after.writes)
+            })
+        };
+        let reached = self.untriggered.extract_if(.., is_reached);
+        self.scheduled.extend(reached.map(|timed| (now + timed.at.unwrap_or_default(), timed.action)));
+        self.scheduled.sort_by_key(|(at, _)| *at);
+    }
+
+    /// The `adopt` command that is still to be run.
+    fn pending_adopt(&self) -> Option<AdoptFlags> {
+        let is_due = |run: &Run| run.is_validated() && !run.has_adopt_command && !self.adopt_refused;
+        self.scenario.adopt_flags().filter(|_| self.checker().run.as_ref().is_some_and(is_due))
+    }
+
     fn next_wakeup(&self, now: Instant) -> Instant {
-        let steps = self.scheduled.last().map(|timed| self.started + timed.at.unwrap());
+        let action = self.scheduled.first().map(|(at, _)| *at);
         let suspensions = self.processes.iter().filter_map(|process| process.suspended_until);
         let resumption = (self.resume_at > now).then_some(self.resume_at);
         let kubelet_restarts = self.kubelet_restarts.iter().map(|(at, _)| *at);
-        steps
+        action
             .into_iter()
             .chain(suspensions)
             .chain(resumption)
@@ -165,7 +214,8 @@ impl Simulation {
 
     /// The run has ended, no process is running, and no command is scheduled.
     fn is_over(&self) -> bool {
-        let more = self.scheduled.iter().any(|timed| matches!(timed.action, Action::RunCommand(_)));
+        let more = self.scheduled.iter().any(|(_, action)| matches!(action, Action::RunCommand(_)))
+            || self.pending_adopt().is_some();
         let ended = self.checker().run.as_ref().is_some_and(|run| run.ended);
         self.processes.is_empty() && ((ended || self.refused) && !more || self.actors > MAX_PROCESSES)
     }
@@ -175,8 +225,14 @@ impl Simulation {
         let run = self.checker().run.as_ref().map(|run| run.ended);
         match run {
             None => self.start(Invocation::Rollout(self.scenario.change)),
+            Some(false) if self.refusals >= 2 && self.scenario.has_persistence() => {
+                self.start(Invocation::Control(ControlAction::RollBack))
+            }
             Some(false) => self.start(Invocation::Control(ControlAction::Resume)),
-            Some(true) => self.resume_at = Instant::now() + RESUME_DELAY,
+            Some(true) => match self.pending_adopt() {
+                Some(flags) => self.start(Invocation::Adopt(flags)),
+                None => self.resume_at = Instant::now() + RESUME_DELAY,
+            },
         }
     }
 
@@ -198,7 +254,7 @@ impl Simulation {
         });
         let task_actor = actor.clone();
         let work = Box::pin(async move { task_actor.act(invocation, report).await });
-        self.processes.push(Process { actor, work, suspended_until: None });
+        self.processes.push(Process { actor, invocation, work, suspended_until: None });
     }
 
     fn killed(&mut self) {
@@ -207,6 +263,8 @@ impl Simulation {
         let process = self.processes.remove(index);
         process.actor.kill();
         self.checker().log(format!("{name} is killed"));
+        self.checker().cover_phase("kill");
+        self.exit_code = None;
         self.resume_at = Instant::now() + RESUME_DELAY;
     }
 
@@ -222,10 +280,23 @@ impl Simulation {
                     conclusion["cause"]["reason"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
                 let outcome = conclusion["outcome"].as_str().unwrap_or_default();
                 checker.log(format!("{name} ends with exit code {}: {outcome}{cause}", result.exit_code));
+                self.refusals += usize::from(matches!(result.conclusion, Conclusion::Stopped(Stop::Refused { .. })));
+                let has_ended = matches!(result.conclusion, Conclusion::Ended(_));
+                // A process that was suspended after its last write returns a result that others have built on.
+                if has_ended && checker.last_writer != process.actor.operator() {
+                    return;
+                }
+                if has_ended {
+                    self.exit_code = Some(result.exit_code);
+                    checker.cover_ending(&format!("{outcome}{cause}"));
+                }
                 check_end(&mut checker, &self.scenario, result);
+                checker.check_return(result, self.faults.is_api_faulty());
             }
             Err(failed) => {
                 self.refused |= matches!(failed, Failed::Declined(_)) && checker.run.is_none();
+                self.adopt_refused |=
+                    matches!((failed, process.invocation), (Failed::Declined(_), Invocation::Adopt(_)));
                 checker.log(format!("{name} has no result: {failed:?}"));
             }
         }
@@ -234,17 +305,14 @@ impl Simulation {
     fn check_waits(&self) {
         let wait_tolerance = wait_tolerance(&self.scenario);
         for process in self.processes.iter().filter(|process| process.suspended_until.is_none()) {
+            self.checker().check_hold_duration();
             let wait = process.actor.waits.lock().unwrap().clone();
             let Some((reason, Some(until))) = wait else { continue };
-            if Instant::now() > until + wait_tolerance && !self.is_violated(Invariant::WaitDeadline) {
+            if Instant::now() > until + wait_tolerance && !self.checker().is_violated(Invariant::WaitDeadline) {
                 self.checker()
                     .violate(Invariant::WaitDeadline, format!("{} still waits for {reason}", process.actor.name));
             }
         }
-    }
-
-    fn is_violated(&self, invariant: Invariant) -> bool {
-        self.checker().violations.iter().any(|violation| violation.invariant == invariant)
     }
 
     fn report_stuck(&self) {
@@ -256,120 +324,13 @@ impl Simulation {
         }
     }
 
-    fn outcome(&self) -> Outcome {
+    fn final_state(&self) -> (String, Vec<(String, String)>) {
         let checker = self.checker();
         let mut values =
             checker.owned().iter().map(|(_, pod)| (pod.spec.to_string(), pod.status.to_string())).collect::<Vec<_>>();
         values.sort();
         let ending = checker.run.as_ref().map(|run| run.ending.clone()).unwrap_or_default();
-        Outcome { violations: checker.violations.clone(), trace: checker.trace.clone(), end: (ending, values) }
-    }
-
-    async fn apply(&mut self, action: Action) {
-        self.checker().has_cluster_events |= !action.is_interruption();
-        match action {
-            Action::DeletePod(selector) => self.send_to_pod(selector, "is deleted", "DELETE", "", Value::Null).await,
-            Action::EvictPod(selector) => {
-                let name = self.find(selector).unwrap_or_default();
-                let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
-                self.send_to_pod(selector, "is evicted externally", "POST", "/eviction", body).await;
-            }
-            Action::OomKill(selector) => {
-                if let Some(name) = self.find(selector) {
-                    self.checker().on_oom_kill(&name);
-                    self.sandbox.kill_for_memory(NAMESPACE, &name);
-                }
-            }
-            Action::ResizePod(selector, cpu) => {
-                let resources = json!({"requests": {"cpu": cpu}});
-                let body = json!({"spec": {"containers": [{"name": "app", "resources": resources}]}});
-                self.send_to_pod(selector, &format!("is resized to {cpu} externally"), "PATCH", "/resize", body).await;
-            }
-            Action::DebugPod(selector) => {
-                let body = json!({"spec": {"activeDeadlineSeconds": 86_400}});
-                self.send_to_pod(selector, "gets an unrelated spec change", "PATCH", "", body).await;
-            }
-            Action::Scale(replicas) if self.scenario.kind != WorkloadKind::DaemonSet => {
-                self.send_to_workload(&format!("is scaled to {replicas}"), &json!({"spec": {"replicas": replicas}}))
-                    .await;
-            }
-            Action::ChangeTemplate => {
-                let metadata = json!({"annotations": {"at": format!("{:?}", self.started.elapsed())}});
-                self.send_to_workload("gets a new template", &json!({"spec": {"template": {"metadata": metadata}}}))
-                    .await;
-            }
-            Action::StopKubelet { node, seconds } if node <= self.scenario.nodes => {
-                let node = format!("node-{node}");
-                self.checker().log(format!("the kubelet of {node} stops for {seconds} s"));
-                self.sandbox.stop_kubelet(&node);
-                self.kubelet_restarts.push((Instant::now() + Duration::from_secs(seconds), node));
-            }
-            Action::ApiFault(api_fault, seconds) => {
-                self.checker().log(format!("API fault: {api_fault:?} for {seconds} s"));
-                self.faults.inject(api_fault, Duration::from_secs(seconds));
-            }
-            Action::ClockJump(seconds) => {
-                self.checker().log(format!("the wall clock jumps by {seconds} s"));
-                self.clock.jump(seconds);
-            }
-            Action::RunCommand(invocation) => self.start(match invocation {
-                scenario::UserCommand::Resume => Invocation::Control(ControlAction::Resume),
-                scenario::UserCommand::Supersede => Invocation::Rollout(SUPERSEDING_CHANGE),
-                scenario::UserCommand::RollBack => Invocation::Control(ControlAction::RollBack),
-                scenario::UserCommand::Abort => Invocation::Control(ControlAction::Abort),
-            }),
-            action => self.apply_to_process(action),
-        }
-    }
-
-    /// Applies an event to the newest running process.
-    fn apply_to_process(&mut self, action: Action) {
-        let Some(process) = self.processes.iter_mut().rfind(|process| process.suspended_until.is_none()) else {
-            return;
-        };
-        let name = process.actor.name.clone();
-        match action {
-            Action::KillAtWrite { write, after } => self.faults.kill_at(&name, write, after),
-            Action::Signal => {
-                let _ = process.actor.commands.send(Command::Interrupt { signal: 15 });
-                self.checker().log(format!("{name} gets a signal"));
-            }
-            Action::Suspend(seconds) => {
-                process.suspended_until = Some(Instant::now() + Duration::from_secs(seconds));
-                self.resume_at = Instant::now() + RESUME_DELAY;
-                self.checker().log(format!("{name} is suspended for {seconds} s"));
-            }
-            _ => {}
-        }
-    }
-
-    fn find(&self, selector: PodSelector) -> Option<String> {
-        let checker = self.checker();
-        let resized = |uid: &String| checker.run.as_ref().is_some_and(|run| run.resized.contains(uid));
-        let owned = checker.owned();
-        let chosen = owned.iter().filter(|(uid, _)| !selector.resized || resized(uid)).collect::<Vec<_>>();
-        let all = if chosen.is_empty() { owned.iter().collect() } else { chosen };
-        (!all.is_empty()).then(|| all[selector.index % all.len()].1.name.clone())
-    }
-
-    async fn send_to_pod(&self, selector: PodSelector, message: &str, method: &str, sub: &str, body: Value) {
-        let Some(name) = self.find(selector) else { return };
-        self.checker().log(format!("{name} {message}"));
-        self.send(method, &format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}{sub}"), &body).await;
-    }
-
-    async fn send_to_workload(&self, message: &str, body: &Value) {
-        self.checker().log(format!("the workload {message}"));
-        let kind = reference(&self.scenario).kind.singular();
-        self.send("PATCH", &format!("/apis/apps/v1/namespaces/{NAMESPACE}/{kind}s/web"), body).await;
-    }
-
-    async fn send(&self, method: &str, path: &str, body: &Value) {
-        let kind = if method == "PATCH" { "application/strategic-merge-patch+json" } else { "application/json" };
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        if let Err(failure) = self.sandbox.request(method, path, kind, body.into()).await {
-            self.checker().log(format!("refused: {}", failure.message));
-        }
+        (format!("{ending}, template {},", checker.workload.template), values)
     }
 }
 

@@ -1,0 +1,273 @@
+//! Generates a scenario from a seed.
+
+use std::time::Duration;
+
+use kapr::core::persist::Persist;
+use kapr::core::policy::{OnDeferred, OnInfeasible, Policy};
+use kapr::core::startup::StartupMode;
+use kapr::core::workload::WorkloadKind;
+
+use crate::dice::Dice;
+use crate::scenario::{
+    Action, AdoptFlags, ApiFault, Behavior, PodSelector, Scenario, TimedAction, Trigger, UserCommand,
+};
+
+/// `--set` values: increases, decreases, and changes that can fail.
+const CHANGES: [&str; 7] = [
+    "app=requests.cpu=150m",
+    "app=requests.cpu=150m",
+    "app=requests.cpu=30m",
+    "app=requests.cpu=300m",
+    "app=limits.memory=256Mi",
+    "app=requests.cpu=120m,limits.memory=192Mi",
+    "app=limits.memory=96Mi",
+];
+
+fn pick<T: Copy>(dice: &mut Dice, all: &[T]) -> T {
+    all[usize::try_from(dice.roll(all.len() as u64)).unwrap()]
+}
+
+fn number(dice: &mut Dice, from: usize, to: usize) -> usize {
+    from + usize::try_from(dice.roll((to - from + 1) as u64)).unwrap()
+}
+
+const fn seconds(number: u64) -> Duration {
+    Duration::from_secs(number)
+}
+
+impl Scenario {
+    pub fn of(seed: u64) -> Self {
+        let dice = &mut Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
+        dice.roll(2);
+        let kinds = [
+            WorkloadKind::Deployment,
+            WorkloadKind::Deployment,
+            WorkloadKind::StatefulSet,
+            WorkloadKind::ReplicaSet,
+            WorkloadKind::DaemonSet,
+        ];
+        let kind = pick(dice, &kinds);
+        let nodes = number(dice, 1, 4);
+        let replicas = if kind == WorkloadKind::DaemonSet { nodes } else { number(dice, 1, 12) };
+        let has_spare_capacity = dice.roll(2) == 0;
+        let needed = 100 * replicas.div_ceil(nodes);
+        let node_cpu = if has_spare_capacity { 16_000 } else { needed + number(dice, 0, 6) * 50 };
+        let change = pick(dice, &CHANGES);
+        let evicts = kind != WorkloadKind::DaemonSet && dice.roll(6) == 0;
+        let mut scenario = Self {
+            seed,
+            minor: pick(dice, &[34, 37, 37, 38, 38]),
+            kind,
+            replicas,
+            nodes,
+            node_cpu,
+            high_priority: dice.roll(2) == 0,
+            template_has_values: evicts,
+            change,
+            policy: policy(dice, evicts),
+            in_fleet: seed.is_multiple_of(3),
+            enforces_preflight: true,
+            actions: Vec::new(),
+        };
+        scenario.add_initial_conditions(dice);
+        // Only preflight can prevent the first preemption.
+        scenario.enforces_preflight = scenario.minor == 38 || seed.is_multiple_of(2);
+        // One scenario in four has only interruptions, for comparison with an uninterrupted run.
+        let only_interrupted = dice.roll(4) == 0;
+        for _ in 0..number(dice, 0, 5) {
+            let action = if only_interrupted || dice.roll(3) == 0 { interruption(dice) } else { cluster_event(dice) };
+            if only_interrupted && !action.is_interruption() {
+                continue;
+            }
+            let at = Some(Duration::from_millis(dice.roll(60_000)));
+            scenario.actions.push(TimedAction { at, after: None, action });
+        }
+        if !evicts && dice.roll(2) == 0 {
+            scenario.add_persistence(dice);
+        }
+        scenario.actions.sort_by_key(|timed| (timed.after.is_some(), timed.at));
+        scenario
+    }
+
+    fn add_initial_conditions(&mut self, dice: &mut Dice) {
+        let evicts = self.template_has_values;
+        let mut add = |action| self.actions.push(TimedAction { at: None, after: None, action });
+        if dice.roll(3) == 0 {
+            add(Action::Budget { max_unavailable: number(dice, 1, 2) });
+        }
+        if dice.roll(3) == 0 {
+            add(Action::OtherWorkload { replicas: number(dice, 1, 4), cpu: number(dice, 1, 4) * 50 });
+        }
+        if dice.roll(10) == 0 && !evicts {
+            add(Action::CpuFloor);
+        }
+        let restarts = dice.roll(3) == 0;
+        if restarts {
+            add(Action::RestartOnResize(pick(dice, &["cpu", "memory"])));
+            if dice.roll(2) == 0 {
+                let slow = [Behavior::SlowRestart(3), Behavior::SlowRestart(15), Behavior::SlowKubelet(8)];
+                add(Action::PodBehavior(pick(dice, &slow)));
+            }
+        }
+        if dice.roll(4) == 0 {
+            add(Action::MemoryUsage(pick(dice, &[90, 100, 110])));
+        }
+        if dice.roll(3) == 0 {
+            let behaviors = [
+                Behavior::SlowKubelet(5),
+                Behavior::SlowKubelet(25),
+                Behavior::IgnoresResize,
+                Behavior::NeverActuates,
+                Behavior::CrashesAfterResize,
+                Behavior::UnreadyAfterResize,
+                Behavior::SlowToBeReady(8),
+                Behavior::Diverges,
+            ];
+            let behavior = pick(dice, &behaviors);
+            // With diverging values, such a container would restart forever.
+            if !(restarts && behavior == Behavior::Diverges) {
+                add(Action::PodBehavior(behavior));
+            }
+        }
+    }
+
+    /// Adds `--persist`, `adopt` or `--verify-startup`, with settings that usually get past the steps.
+    fn add_persistence(&mut self, dice: &mut Dice) {
+        use Persist::{AdmissionOnNextPodTemplateChange as OnNextChange, Adopt, Pods};
+        let persist =
+            pick(dice, &[Adopt, Adopt, Adopt, Adopt, Persist::None, Persist::None, Persist::None, OnNextChange, Pods]);
+        let adopts_later = if persist == Persist::None { dice.roll(6) > 0 } else { dice.roll(5) == 0 };
+        let mode = pick(dice, &[None, Some(StartupMode::Pod), Some(StartupMode::Replace)]);
+        let mode = mode.filter(|mode| *mode == StartupMode::Pod || persist == Adopt || adopts_later);
+        if mode == Some(StartupMode::Pod) || self.kind == WorkloadKind::ReplicaSet {
+            self.kind = WorkloadKind::Deployment;
+        }
+        if matches!(persist, OnNextChange | Pods) {
+            self.minor = self.minor.max(37);
+        }
+        self.enforces_preflight = true;
+        self.policy.persist = persist;
+        self.policy.verify_startup = mode.filter(|_| !adopts_later);
+        self.policy.steps = pick(dice, &["100%", "1,100%"]).parse().unwrap();
+        self.policy.pause = self.policy.pause.min(seconds(5));
+        if dice.roll(4) > 0 {
+            self.node_cpu = 16_000;
+            self.actions.retain(|timed| {
+                !matches!(timed.action, Action::PodBehavior(_) | Action::CpuFloor | Action::MemoryUsage(_))
+            });
+        }
+        // Two thirds of the events move into the phases after the steps.
+        self.actions.retain(|timed| timed.at.is_none() || dice.roll(3) == 0);
+        let mut add = |action| self.actions.push(TimedAction { at: None, after: None, action });
+        if dice.roll(5) == 0 {
+            add(Action::ImpliedMemoryRequest);
+        }
+        let hold = adopts_later && persist == Persist::None && dice.roll(3) == 0;
+        if adopts_later {
+            add(Action::AdoptAfterRollout(AdoptFlags { verify_startup: mode, hold }));
+        }
+        if mode.is_some() {
+            self.add_startup_conditions(dice);
+        }
+        if hold && dice.roll(4) > 0 {
+            let after = Some(Trigger { entry: "adopting", writes: 1 });
+            self.actions.push(TimedAction {
+                at: Some(seconds(pick(dice, &[0, 3]))),
+                after,
+                action: Action::DeliverManifest,
+            });
+        }
+        let mut entries = vec!["ended", "rollbackStarted"];
+        entries.extend([if persist == Adopt || adopts_later { "adopting" } else { "persisting" }; 3]);
+        entries.extend(
+            mode.iter().flat_map(|mode| [if *mode == StartupMode::Pod { "trialPodRequested" } else { "replacing" }; 3]),
+        );
+        self.add_triggered_events(dice, &entries);
+    }
+
+    fn add_startup_conditions(&mut self, dice: &mut Dice) {
+        let action = match dice.roll(8) {
+            0..=2 => {
+                self.change = "app=limits.memory=96Mi";
+                self.actions.retain(|timed| timed.action != Action::ImpliedMemoryRequest);
+                Action::StartupMemory(110)
+            }
+            3 => Action::StartupMemory(pick(dice, &[110, 200])),
+            4 => Action::ImagePullFails,
+            _ => return,
+        };
+        self.actions.push(TimedAction { at: None, after: None, action });
+    }
+
+    fn add_triggered_events(&mut self, dice: &mut Dice, entries: &[&'static str]) {
+        for _ in 0..number(dice, 0, 3) {
+            let entry = pick(dice, entries);
+            let action = match dice.roll(6) {
+                0 if entry == "ended" => {
+                    Action::RunCommand(pick(dice, &[UserCommand::RollBack, UserCommand::Supersede]))
+                }
+                0 => Action::KillAtWrite { write: number(dice, 1, 3), after: dice.roll(2) == 0 },
+                1..=3 => interruption(dice),
+                _ => cluster_event(dice),
+            };
+            let after = Some(Trigger { entry, writes: pick(dice, &[0, 0, 1, 2]) });
+            let at = Some(Duration::from_millis(pick(dice, &[0, 0, 0, 100, 1200, 4000])));
+            self.actions.push(TimedAction { at, after, action });
+        }
+    }
+}
+
+fn policy(dice: &mut Dice, evicts: bool) -> Policy {
+    let steps =
+        pick(dice, &["1,100%", "1,50%,100%", "10%,25%,100%", "100%", "2,4,100%", "1,50%", "3", "25%,50%,75%,100%"]);
+    Policy {
+        steps: steps.parse().unwrap(),
+        pause: seconds(pick(dice, &[0, 2, 5, 20])),
+        min_ready: seconds(pick(dice, &[0, 1, 2, 10])),
+        max_in_flight: pick(dice, &[1, 2, 32]),
+        max_unavailable: pick(dice, &[1, 1, 2, 6]),
+        resize_timeout: seconds(pick(dice, &[20, 40, 60])),
+        deferred_timeout: seconds(pick(dice, &[15, 30, 60])),
+        on_deferred: match dice.roll(3) {
+            0 => OnDeferred::Fail,
+            1 if evicts => OnDeferred::Evict,
+            _ => OnDeferred::Skip,
+        },
+        on_infeasible: if evicts && dice.roll(2) == 0 { OnInfeasible::Evict } else { OnInfeasible::Fail },
+        ..Policy::default()
+    }
+}
+
+fn selector(dice: &mut Dice) -> PodSelector {
+    PodSelector { resized: dice.roll(2) == 0, index: number(dice, 0, 11) }
+}
+
+fn cluster_event(dice: &mut Dice) -> Action {
+    match dice.roll(12) {
+        0 | 1 => Action::DeletePod(selector(dice)),
+        2 => Action::EvictPod(selector(dice)),
+        3 => Action::OomKill(selector(dice)),
+        4 => Action::ResizePod(selector(dice), pick(dice, &["77m", "100m", "200m"])),
+        5 => Action::DebugPod(selector(dice)),
+        6 | 7 => Action::Scale(number(dice, 0, 14)),
+        8 => Action::ChangeTemplate,
+        9 => Action::StopKubelet { node: number(dice, 1, 4), seconds: pick(dice, &[10, 30, 90]) },
+        _ => {
+            let api_faults = [ApiFault::Latency, ApiFault::Errors, ApiFault::DroppedResponses, ApiFault::Hang];
+            Action::ApiFault(pick(dice, &api_faults), pick(dice, &[5, 30]))
+        }
+    }
+}
+
+fn interruption(dice: &mut Dice) -> Action {
+    match dice.roll(9) {
+        0 => Action::ClockJump(pick(dice, &[-300, -20, 20, 300, 3600])),
+        1 | 2 => Action::KillAtWrite { write: number(dice, 1, 5), after: dice.roll(2) == 0 },
+        3 => Action::Suspend(pick(dice, &[3, 10, 50, 120])),
+        4 => Action::Signal,
+        5 => Action::RunCommand(UserCommand::Resume),
+        6 => Action::RunCommand(UserCommand::Supersede),
+        7 => Action::RunCommand(UserCommand::RollBack),
+        _ => Action::RunCommand(UserCommand::Abort),
+    }
+}

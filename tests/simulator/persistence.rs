@@ -1,0 +1,190 @@
+//! Invariants of `adopt` and `--persist` that are checked while the scenario runs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kapr::core::rollout::outcome::{Conclusion, Ending, RunResult, Stop};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::checker::{Checker, Pod, difference};
+use crate::invariants::{Invariant, contains};
+use crate::scenario::Action;
+use crate::startup::can_start;
+
+/// `--hold-timeout` of `adopt --hold`.
+pub const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// One minute for the controller to accept the new template, and one for the old template after giving up.
+const MAX_HOLD: Duration = Duration::from_secs(130);
+
+pub struct Workload {
+    /// The resources in the pod template.
+    pub template: Value,
+    /// `paused` and `updateStrategy` at creation.
+    initial_strategy: Option<Value>,
+    /// Since when those fields have had other values.
+    pub held_since: Option<Instant>,
+    /// When the current process took over the run.
+    pub attended_since: Instant,
+    /// An external change of the template has started a rolling update.
+    pub is_rolling: bool,
+    /// A manifest delivered for `adopt --hold` brought the values.
+    pub is_delivered: bool,
+    /// The operator that last undid an adoption, or gave up on that.
+    pub undone_by: String,
+    /// Pods that were deleted or evicted by name.
+    pub expected_terminations: BTreeSet<String>,
+    /// How many pods the controller may still terminate because of a scale-down.
+    surplus: u64,
+}
+
+impl Workload {
+    pub fn new() -> Self {
+        Self {
+            template: Value::Null,
+            initial_strategy: None,
+            held_since: None,
+            attended_since: Instant::now(),
+            is_rolling: false,
+            is_delivered: false,
+            undone_by: String::new(),
+            expected_terminations: BTreeSet::new(),
+            surplus: 0,
+        }
+    }
+}
+
+pub fn template_resources(workload: &Value) -> &Value {
+    &workload["spec"]["template"]["spec"]["containers"][0]["resources"]
+}
+
+/// The resources of a pod created from a template with `resources`: a missing request defaults to the limit.
+pub fn with_defaults(resources: &Value) -> Value {
+    let mut pod = resources.clone();
+    for (resource, limit) in resources["limits"].as_object().into_iter().flatten() {
+        if resources["requests"][resource].is_null() {
+            pod["requests"][resource] = limit.clone();
+        }
+    }
+    pod
+}
+
+impl Checker {
+    pub fn on_workload_change(&mut self, before: Option<&Value>, after: &Value) {
+        let (spec, template) = (&after["spec"], template_resources(after));
+        let strategy = json!([spec["paused"] == true, spec["updateStrategy"]]);
+        let is_held = *self.workload.initial_strategy.get_or_insert_with(|| strategy.clone()) != strategy;
+        if is_held != self.workload.held_since.is_some() {
+            self.workload.held_since = is_held.then(Instant::now);
+            self.log(if is_held { "the workload is held" } else { "the workload is released" });
+        }
+        let old_template = std::mem::replace(&mut self.workload.template, template.clone());
+        let Some(before) = before else { return };
+        let replicas = |workload: &Value| workload["spec"]["replicas"].as_u64().unwrap_or(0);
+        self.workload.surplus += replicas(before).saturating_sub(replicas(after));
+        let stamp = |workload: &Value| workload["spec"]["template"]["metadata"]["annotations"]["at"].clone();
+        let is_external = stamp(before) != stamp(after);
+        self.workload.is_rolling |= is_external;
+        if old_template == *template {
+            return;
+        }
+        self.log(format!("template: {}", difference(&old_template, template)));
+        let Some(run) = &mut self.run else { return };
+        if is_external {
+            // An admission policy added the values to the user's change.
+            run.template_before = template.clone();
+        } else if run.template_before != *template {
+            self.check_trial_comes_first("the template");
+        }
+    }
+
+    /// A rollback also has to restore the pods that were created from the adopted template.
+    pub fn on_creation(&mut self, uid: &str, pod: &Pod) {
+        self.startup.created_unstartable_pod |= !can_start(&self.scenario, &pod.spec);
+        let Some(run) = &mut self.run else { return };
+        let old = with_defaults(&run.template_before);
+        if self.first_entries.contains_key("adopting")
+            && contains(&pod.spec, &run.target)
+            && !contains(&old, &run.target)
+        {
+            run.before.insert(uid.to_owned(), old);
+        }
+        self.log(format!("{} is created with {}", pod.name, pod.spec));
+    }
+
+    pub fn on_termination(&mut self, uid: &str, is_preempted: bool) {
+        let name = self.pods[uid].name.clone();
+        self.log(format!("{name} terminates"));
+        if self.workload.expected_terminations.remove(&name) || is_preempted || self.workload.is_rolling {
+            return;
+        }
+        match self.workload.surplus.checked_sub(1) {
+            Some(surplus) => self.workload.surplus = surplus,
+            None => self.violate(Invariant::NoPodReplaced, format!("{name} was terminated by its controller")),
+        }
+    }
+
+    /// kapr is about to delete a pod of the workload. That is allowed only for a replacement that did not start.
+    pub fn on_deletion(&mut self, name: &str) {
+        let Some((uid, pod)) = self.pods.iter().find(|(_, pod)| pod.live && pod.name == name) else { return };
+        let is_replacement = self.first_entries.contains_key("replacing")
+            && self.run.as_ref().is_some_and(|run| run.rolls_back && run.before.contains_key(uid));
+        if !is_replacement
+            || pod.ready
+                && pod
+                    .ready_since
+                    .is_some_and(|since| since.elapsed() > self.scenario.blackout() + crate::checker::OBSERVATION_LAG)
+        {
+            self.violate(Invariant::NoPodReplaced, format!("kapr deleted {name}"));
+        }
+        self.workload.expected_terminations.insert(name.to_owned());
+        self.cover("replace: the failed replacement is deleted");
+    }
+
+    /// Called periodically while a process is running.
+    pub fn check_hold_duration(&mut self) {
+        let Some(since) = self.workload.held_since else { return };
+        let jumps =
+            self.scenario.actions.iter().map(|timed| {
+                if let Action::ClockJump(seconds @ ..0) = timed.action { seconds.unsigned_abs() } else { 0 }
+            });
+        // The hold timeout is a wall-clock deadline, and taking over an abandoned lease takes a minute.
+        let limit = MAX_HOLD + HOLD_TIMEOUT + Duration::from_secs(jumps.sum::<u64>() + 65) + self.scenario.blackout();
+        let held = since.max(self.workload.attended_since).elapsed();
+        if held > limit && !self.is_violated(Invariant::HoldBounded) {
+            self.violate(Invariant::HoldBounded, format!("held for {} s", held.as_secs()));
+        }
+    }
+
+    /// A command returns. `api_is_faulty`: the API server may be keeping it from releasing the workload.
+    pub fn check_return(&mut self, result: &RunResult, api_is_faulty: bool) {
+        let is_excused = match &result.conclusion {
+            Conclusion::Ended(_) => false,
+            // Another process is responsible now.
+            Conclusion::Stopped(Stop::LostLock { .. } | Stop::SupersedeWished { .. }) => true,
+            Conclusion::Stopped(_) => api_is_faulty,
+        };
+        if self.workload.held_since.is_some() && !is_excused {
+            self.violate(Invariant::NotLeftHeld, format!("exit {}", result.exit_code));
+        }
+        let (Conclusion::Ended(ending), Some(run)) = (&result.conclusion, self.run.clone()) else { return };
+        self.check_no_trial_pod();
+        let template = self.workload.template.clone();
+        if *ending == Ending::Persisted {
+            if !contains(&template, &run.target) {
+                self.violate(Invariant::NewPodValues, format!("Persisted, but the template has {template}"));
+            }
+            return;
+        }
+        // kapr does not revert a template that another client has changed since, but the process that
+        // finds this out has to report it.
+        let is_reported =
+            self.workload.is_rolling && (result.exit_code != 0 || self.workload.undone_by != self.last_writer);
+        if template != run.template_before && !self.workload.is_delivered && !is_reported {
+            let message =
+                format!("exit {}, template: {}", result.exit_code, difference(&run.template_before, &template));
+            self.violate(Invariant::TemplateRestored, message);
+        }
+    }
+}

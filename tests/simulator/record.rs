@@ -1,0 +1,165 @@
+//! Reconstructs a run from the stored record, independently of kapr's own reader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use flate2::read::GzDecoder;
+use kapr::core::share::Share;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::checker::Checker;
+use crate::invariants::{Invariant, can_cause};
+use crate::startup::can_start;
+
+#[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
+pub struct Run {
+    pub steps: Vec<Share>,
+    pub target: Value,
+    pub step: usize,
+    pub intents: BTreeSet<String>,
+    /// Each pod's resources before this run and the runs that it superseded.
+    pub before: BTreeMap<String, Value>,
+    /// The template's resources at that time.
+    pub template_before: Value,
+    /// The values that an admission policy was waiting to persist at that time.
+    pub policy_before: Option<Value>,
+    pub resized: BTreeSet<String>,
+    pub ended: bool,
+    pub ending: String,
+    pub rolls_back: bool,
+    /// The resources that the current adoption is bringing into the template.
+    pub adopting: Option<Value>,
+    /// The startup check's mode, if it was requested before the template got the values.
+    pub startup_mode: Option<String>,
+    pub startup_passed: bool,
+    pub evictions: usize,
+    /// `adopt` has reopened the run.
+    pub has_adopt_command: bool,
+}
+
+impl Run {
+    pub fn is_validated(&self) -> bool {
+        self.ended && (self.ending.starts_with("Validated") || self.ending == "Persisted")
+    }
+
+    fn start(entry: &Value, mut previous: Self, checker: &Checker) -> Self {
+        let is_waiting = previous.ending == "ValidatedAwaitingPersistence";
+        let policy_before = if is_waiting {
+            Some(previous.target)
+        } else {
+            previous.policy_before.filter(|_| previous.rolls_back || !previous.ended)
+        };
+        let run = Self {
+            steps: serde_json::from_value(entry["policy"]["steps"].clone()).unwrap_or_default(),
+            target: entry["target"]["app"].clone(),
+            template_before: checker.workload.template.clone(),
+            policy_before,
+
+            startup_mode: entry["verifyStartup"].as_str().map(str::to_owned),
+            ..Self::default()
+        };
+        if entry["supersedes"].is_null() {
+            return run;
+        }
+        // Pods created from an adopted template keep its values, unless they cannot start with them.
+        let is_down = |uid: &String| checker.pods.get(uid).is_some_and(|pod| !can_start(&checker.scenario, &pod.spec));
+        previous
+            .before
+            .retain(|uid, _| previous.intents.contains(uid) || is_down(uid) && !checker.workload.is_delivered);
+        Self { intents: previous.intents, before: previous.before, template_before: previous.template_before, ..run }
+    }
+
+    fn apply(&mut self, kind: &str, entry: &Value, template: &Value) {
+        let step = entry["step"].as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or_default();
+        match kind {
+            "taken" => {
+                self.step = step;
+                let pods = entry["pods"].as_array().into_iter().flatten();
+                self.intents.extend(pods.filter_map(|pod| pod["uid"].as_str()).map(str::to_owned));
+            }
+            "passed" => self.step = step + 1,
+            "rollbackStarted" => (self.rolls_back, self.ended, self.ending) = (true, false, String::new()),
+            "adopt" | "startupPending" => {
+                self.has_adopt_command |= std::mem::take(&mut self.ended);
+                if *template == self.template_before {
+                    self.startup_mode = entry["check"]["mode"].as_str().map(str::to_owned).or(self.startup_mode.take());
+                }
+            }
+            "adopting" => self.adopting = (entry["undoes"] != true).then(|| entry["want"]["app"].clone()),
+            "startupPassed" => self.startup_passed = true,
+            "ended" => {
+                self.ended = true;
+                entry["ending"]["outcome"].as_str().unwrap_or_default().clone_into(&mut self.ending);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Checker {
+    /// Processes the record's new entries.
+    pub fn read_record(&mut self, after: Option<&Value>) {
+        let Some(object) = after.filter(|o| o["metadata"]["name"].as_str().is_some_and(|n| n.starts_with("kapr-")))
+        else {
+            return;
+        };
+        let writes = object["binaryData"].as_object().into_iter().flatten();
+        let writes = writes.filter(|(key, _)| key.starts_with('e') && !self.read.contains(*key));
+        let writes = writes.map(|(key, packed)| (key.clone(), unpack(packed))).collect::<Vec<_>>();
+        for (key, append) in writes {
+            self.read.insert(key);
+            if append["entries"][0]["entry"] != "wish" {
+                append["by"].as_str().unwrap_or_default().clone_into(&mut self.last_writer);
+            }
+            for entry in append["entries"].as_array().into_iter().flatten() {
+                self.read_entry(entry);
+            }
+        }
+    }
+
+    fn read_entry(&mut self, entry: &Value) {
+        let kind = match (entry["entry"].as_str().unwrap_or_default(), entry["check"]["phase"].as_str()) {
+            (_, Some("pending")) => "startupPending",
+            (_, Some("passed")) => "startupPassed",
+            (_, Some(phase)) => phase,
+            (kind, None) => kind,
+        };
+        if kind == "runStarted" {
+            let previous = self.run.take().unwrap_or_default();
+            self.run = Some(Run::start(entry, previous, self));
+            // The eviction of an earlier run's startup check is limited by the PDB only.
+            self.unreplaced *= usize::from(self.scenario.policy.evicts());
+        }
+        if let Some(run) = &mut self.run {
+            run.apply(kind, entry, &self.workload.template);
+        }
+        self.first_entries.entry(kind.to_owned()).or_insert(self.writes);
+        let cause = entry["cause"]["reason"].as_str();
+        if !matches!(kind, "taken" | "leftAlone") {
+            self.log(format!("record: {kind}{}", cause.map(|cause| format!(" ({cause})")).unwrap_or_default()));
+        }
+        match kind {
+            "denied" if !can_cause(self, cause.unwrap_or_default()) => {
+                self.violate(Invariant::Denial, entry["cause"].to_string())
+            }
+            "startupPassed" => self.check_startup_pass(),
+            "templateRestored" => self.workload.undone_by.clone_from(&self.last_writer),
+            "runStarted" | "resumed" => {
+                self.cover_phase("takeover");
+                self.workload.attended_since = Instant::now();
+            }
+            _ => {}
+        }
+    }
+}
+
+fn unpack(packed: &Value) -> Value {
+    let bytes = STANDARD.decode(packed.as_str().unwrap_or_default()).unwrap_or_default();
+    let mut text = String::new();
+    GzDecoder::new(&bytes[..]).read_to_string(&mut text).expect("the record is gzipped JSON");
+    serde_json::from_str(&text).expect("the record is gzipped JSON")
+}
