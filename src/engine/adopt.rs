@@ -144,7 +144,7 @@ impl<C: Cluster + Sync> Hands<'_, C> {
             let response = loop {
                 match self.cluster.write(&order.workload, write, true).await {
                     Err(ClusterError::Unknown { .. }) if started.elapsed() < PATIENCE && !self.door.is_let_go() => {
-                        tokio::time::sleep(RETRY).await
+                        tokio::time::sleep(RETRY).await;
                     }
                     response => break response,
                 }

@@ -56,7 +56,7 @@ pub async fn deploy(sandbox: &Sandbox, scenario: &Scenario) {
     for timed in &scenario.actions {
         match timed.action {
             Action::StartupMemory(needed) => {
-                sandbox.behave(NAMESPACE, "web-", move |pod| pod.startup_memory = Some(needed << 20))
+                sandbox.behave(NAMESPACE, "web-", move |pod| pod.startup_memory = Some(needed << 20));
             }
             Action::ImagePullFails => sandbox.behave(NAMESPACE, "web-", |pod| pod.image_pull_fails = true),
             _ => {}
@@ -143,10 +143,10 @@ pub fn workload_manifest(scenario: &Scenario) -> Value {
     for timed in &scenario.actions {
         match timed.action {
             Action::RestartOnResize(resource) => {
-                container["resizePolicy"] = json!([{"resourceName": resource, "restartPolicy": "RestartContainer"}])
+                container["resizePolicy"] = json!([{"resourceName": resource, "restartPolicy": "RestartContainer"}]);
             }
             Action::ImpliedMemoryRequest => {
-                drop(container["resources"]["requests"].as_object_mut().unwrap().remove("memory"))
+                drop(container["resources"]["requests"].as_object_mut().unwrap().remove("memory"));
             }
             _ => {}
         }

@@ -144,7 +144,7 @@ impl Checker {
         }
         match kind {
             "denied" if !can_cause(self, cause.unwrap_or_default()) => {
-                self.violate(Invariant::Denial, entry["cause"].to_string())
+                self.violate(Invariant::Denial, entry["cause"].to_string());
             }
             "startupPassed" => self.check_startup_pass(),
             "templateRestored" => self.workload.undone_by.clone_from(&self.last_writer),

@@ -226,7 +226,7 @@ impl Simulation {
         match run {
             None => self.start(Invocation::Rollout(self.scenario.change)),
             Some(false) if self.refusals >= 2 && self.scenario.has_persistence() => {
-                self.start(Invocation::Control(ControlAction::RollBack))
+                self.start(Invocation::Control(ControlAction::RollBack));
             }
             Some(false) => self.start(Invocation::Control(ControlAction::Resume)),
             Some(true) => match self.pending_adopt() {
