@@ -14,6 +14,7 @@ use crate::core::journal::{Run, Stage};
 use crate::core::pod::{PodUid, PodView};
 use crate::core::resize::{self, ResizeState};
 use crate::core::resources::ContainerResources;
+use crate::core::startup::StartupCheck;
 use crate::core::time::Steady;
 
 /// Maximum resizes in flight per node. A kubelet applies them serially.
@@ -81,7 +82,8 @@ pub(super) fn next(
     let mut restart_slots = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.away) };
     if run.is_rolling_back() {
         // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
-        let rest = policy.max_unavailable.saturating_sub(replace::missing(run, pods, observation));
+        let missing = replace::missing(run, pods, observation) + usize::from(lacks_replacement(run, observation));
+        let rest = restart_slots.saturating_sub(missing);
         restart_slots = restart_slots.min(rest.max(usize::from(sum.away == 0)));
     }
     let mut budget = match &observation.budget {
@@ -142,6 +144,15 @@ pub(super) fn flying(pods: &BTreeMap<PodUid, Pod>, others: BTreeMap<Arc<str>, us
         *nodes.entry(node).or_default() += 1;
         nodes
     })
+}
+
+/// Whether the pod that the startup check evicted has no ready replacement.
+fn lacks_replacement(run: &Run, observation: &Observation<'_>) -> bool {
+    let Some(StartupCheck::Replacing(replacement)) = &run.startup else { return false };
+    !observation
+        .pods
+        .values()
+        .any(|pod| pod.is_ready() && (pod.uid == replacement.uid || replacement.is_new(pod)) && !pod.terminating)
 }
 
 /// The pods that need a patch, in priority order, each with the end of its backoff.
