@@ -11,7 +11,7 @@ use super::commit_result::{self, Item};
 use super::confirm::confirm;
 use super::export::values_paths;
 use super::history::kept;
-use super::proven::{leave_injected_out, proven, recheck_pods};
+use super::proven::{add_defaulted_requests, leave_injected_out, proven, recheck_pods};
 use super::session::{Session, tell, warn};
 use super::signals::Signals;
 use super::status::{listed, none_recorded};
@@ -203,6 +203,11 @@ async fn item(args: &CommitArgs, session: &Session, workload: &WorkloadRef, reco
     }
     let proof = Proof::new(workload, &run, record, &unhealthy);
     let found = leave_injected_out(session, &mut recommendation).await?;
+    if let Some(found) = &found {
+        // With --allow-unhealthy, the pods need not be readable.
+        let added = add_defaulted_requests(session, found, &mut recommendation).await;
+        added.or_else(|error| if args.allow_unhealthy { Ok(()) } else { Err(error) })?;
+    }
     let delivery = found.as_ref().and_then(|found| found.delivery);
     let is_adopted = found.is_some_and(|found| found.new_pods_have(recommendation.containers()));
     Ok(Item {

@@ -3,6 +3,7 @@
 use super::session::{Session, tell, warn};
 use super::wanted_args::injected;
 use crate::clock::Clock as _;
+use crate::core::adopt::with_live_requests;
 use crate::core::evidence::recheck::{self, UnhealthyPod};
 use crate::core::exit::Exit;
 use crate::core::journal::{Record, Validated};
@@ -53,6 +54,20 @@ pub async fn leave_injected_out(session: &Session, one: &mut Recommendation) -> 
     tell(&format!("left out: {sentence}; set its resources there\n"));
     *one = Recommendation::new(workload.clone(), wanted).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     Ok(Some(found))
+}
+
+/// Adds the requests that the API server would otherwise default to the new limits, as `adopt` does.
+pub async fn add_defaulted_requests(
+    session: &Session,
+    workload: &WorkloadView,
+    one: &mut Recommendation,
+) -> CommandResult<()> {
+    let pods = session.cluster.glance_at_pods(workload).await?;
+    let values =
+        with_live_requests(one.containers().clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
+    *one = Recommendation::new(one.workload.clone(), values)
+        .map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    Ok(())
 }
 
 /// Reads the pods again and returns those that have crashed at the validated values.

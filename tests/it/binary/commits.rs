@@ -325,3 +325,19 @@ fn make_executable(path: &Path) {
 
 #[cfg(not(unix))]
 fn make_executable(_: &Path) {}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
+    let desk = Desk::new();
+    let only_limits = |web: &str| web.replace("requests: {cpu: 100m, memory: 64Mi}, ", "");
+    let _cluster = Cluster::with(&desk, only_limits).await;
+    let tree = Tree::new(&desk, "repo", &[("web.yaml", &only_limits(crate::runs::stage::WEB))]);
+    let rollout = "rollout deploy/web -n shop --set=limits.memory=256Mi --steps=100% --pause=0s --min-ready=0s -y";
+    assert_eq!(desk.run(&rollout.split(' ').collect::<Vec<_>>()).code, Some(0));
+
+    let committed = commit(&desk, &tree.root, &["deploy/web", "--yes"]);
+    assert_eq!(committed.code, Some(0), "{committed:?}");
+    let web = &serde_saphyr::from_multiple::<Value>(&tree.text("web.yaml")).unwrap()[1];
+    let want = json!({"requests": {"memory": "128Mi"}, "limits": {"memory": "256Mi"}});
+    assert_eq!(web["spec"]["template"]["spec"]["containers"][0]["resources"], want);
+}
