@@ -125,6 +125,6 @@ mod tests {
         let words = ["kubectl-kapr", "ro"].map(OsString::from).to_vec();
         Kubectl.write_complete(&mut crate::commands::command(), words, None, &mut out).unwrap();
         let out = String::from_utf8(out).unwrap();
-        assert!(out.starts_with("rollout\tValidate") && out.ends_with("\n:36\n") && !out.contains("--"), "{out}");
+        assert!(out.starts_with("rollout\tRoll out") && out.ends_with("\n:36\n") && !out.contains("--"), "{out}");
     }
 }

@@ -243,7 +243,7 @@ fn wrong_policies_are_shown_in_their_line() {
        |            ^^
     "#);
     assert_snapshot!(with("[10%, 3, '100%']", "[50%, 25%]"), @r"
-    web.yaml:11:12: step 25% comes after 50% but is smaller: steps only grow
+    web.yaml:11:12: step 25% comes after 50% but is smaller: steps must not decrease
        |
     11 |     steps: [50%, 25%]
        |            ^

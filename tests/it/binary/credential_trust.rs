@@ -14,7 +14,7 @@ const TOKEN: &str = "dummy-token";
 async fn server() -> MockServer {
     let server = MockServer::start().await;
     let recommendation = format!(
-        "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {{kind: Deployment, name: web, namespace: shop}}\n  \
+        "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nmetadata: {{namespace: shop}}\nspec:\n  workload: {{kind: Deployment, name: web}}\n  \
          containers: [{{name: app, requests: {{cpu: 150m}}}}]\n  \
          policy: {{requireHistory: 1h, analysis: {{prometheus: {{url: '{}', bearerTokenFile: token}}}}}}\n",
         server.uri()
