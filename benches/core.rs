@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use jiff::Timestamp;
-use kapr::core::journal::{Append, Entry, Folded, Record, RunStarted, SCHEMA};
+use kapr::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
 use kapr::core::plan::plan;
 use kapr::core::pod::{
-    ContainerRole, ContainerState, ContainerView, Fractions, PodPhase, PodUid, PodView, QosClass, RestartsOn,
+    ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
 use kapr::core::policy::Policy;
 use kapr::core::resources::{ContainerResources, Resources};
 use kapr::core::revision::Revision;
-use kapr::core::rollout::observation::{Observation, ResizeAnswer, WorkloadSighting};
-use kapr::core::rollout::{Rollout, step};
+use kapr::core::rollout::observation::{Observation, ObservedWorkload, ResizePatchResult};
+use kapr::core::rollout::{Rollout, reconcile};
 use kapr::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::source::set;
 
@@ -41,11 +41,11 @@ fn container(desired: Resources) -> ContainerView {
         allocated: Some(desired.requests),
         actual: Some(desired),
         restarts_on: RestartsOn::default(),
-        fractions: Fractions::default(),
+        fractions: FractionalBytes::default(),
         is_boosted: false,
         restart_count: 0,
         state: ContainerState::Running { since: None, ready: true },
-        last_end: None,
+        previous_termination: None,
     }
 }
 
@@ -67,8 +67,8 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
             terminating: false,
             qos: QosClass::Burstable,
             preempts_below: None,
-            oddity: None,
-            own: Resources::default(),
+            unresizable: None,
+            pod_level: Resources::default(),
             ready_since: Some(Timestamp::UNIX_EPOCH),
             resize_pending: None,
             resize_in_progress: None,
@@ -87,17 +87,17 @@ fn workload() -> WorkloadView {
         terminating: false,
         replicas: 1,
         template: resources("app=requests.cpu=100m,requests.memory=64Mi,limits.memory=256Mi"),
-        carries: None,
-        own: Resources::default(),
+        revision_annotation: None,
+        pod_level: Resources::default(),
         template_hash: None,
         pod_owners: BTreeSet::from(["rs".to_owned()]),
         selector: String::new(),
         pod_labels: BTreeMap::new(),
-        rivals: Vec::new(),
-        relatives: Vec::new(),
+        conflicting_controllers: Vec::new(),
+        related: Vec::new(),
         stale_hash: None,
         is_paused: false,
-        delivery: None,
+        managed_by: None,
     }
 }
 
@@ -124,26 +124,26 @@ fn started(count: usize) -> Rollout {
         supersedes: None,
         metrics: None,
         history: Vec::new(),
-        whole_pods: false,
-        program: "0".into(),
+        has_pod_level_resources: false,
+        version: "0".into(),
     };
     let entries = vec![Entry::RunStarted(Box::new(run))];
     let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
-    let record = Record::fold(Folded::default(), [append]).expect("a record of its first entry");
+    let record = Record::replay(CompactedHistory::default(), [append]).expect("a record of its first entry");
     Rollout::new(workload().reference, record.run.expect("a run"), MINOR)
 }
 
 struct World {
     pods: BTreeMap<PodUid, PodView>,
-    workload: WorkloadSighting,
+    workload: ObservedWorkload,
 }
 
 impl World {
     fn new(count: usize) -> Self {
-        Self { pods: pods(count), workload: WorkloadSighting::Present(Box::new(workload())) }
+        Self { pods: pods(count), workload: ObservedWorkload::Present(Box::new(workload())) }
     }
 
-    fn observation(&self, answers: Vec<(PodUid, ResizeAnswer)>) -> Observation<'_> {
+    fn observation(&self, answers: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
         self.after(None, answers)
     }
 
@@ -151,9 +151,9 @@ impl World {
     fn after<'a>(
         &'a self,
         changed: Option<&'a BTreeSet<PodUid>>,
-        answers: Vec<(PodUid, ResizeAnswer)>,
+        responses: Vec<(PodUid, ResizePatchResult)>,
     ) -> Observation<'a> {
-        Observation { changed, answers, ..Observation::new(Timestamp::UNIX_EPOCH, &self.pods, &self.workload) }
+        Observation { changed, responses, ..Observation::new(Timestamp::UNIX_EPOCH, &self.pods, &self.workload) }
     }
 
     /// The API server accepted this pod's patch.
@@ -193,28 +193,28 @@ fn steps(criterion: &mut Criterion) {
         group.bench_function(BenchmarkId::new("take", count), |bencher| {
             bencher.iter_batched(
                 || started(count),
-                |rollout| black_box(step(rollout, &world.observation(Vec::new()))),
+                |rollout| black_box(reconcile(rollout, &world.observation(Vec::new()))),
                 BatchSize::PerIteration,
             );
         });
-        let taken = step(started(count), &world.observation(Vec::new())).rollout;
+        let taken = reconcile(started(count), &world.observation(Vec::new())).rollout;
         // One patch response while the whole workload is in flight.
         let (none, first) = (BTreeSet::new(), world.pods.keys().next().cloned().expect("a pod"));
         world.accept(&first);
         group.bench_function(BenchmarkId::new("answer", count), |bencher| {
             bencher.iter_batched(
-                || (taken.clone(), vec![(first.clone(), ResizeAnswer::Accepted)]),
-                |(rollout, answers)| black_box(step(rollout, &world.after(Some(&none), answers))),
+                || (taken.clone(), vec![(first.clone(), ResizePatchResult::Accepted)]),
+                |(rollout, answers)| black_box(reconcile(rollout, &world.after(Some(&none), answers))),
                 BatchSize::PerIteration,
             );
         });
         world.apply();
-        let answers = world.pods.keys().map(|uid| (uid.clone(), ResizeAnswer::Accepted)).collect();
-        let pausing = step(taken, &world.observation(answers)).rollout;
+        let answers = world.pods.keys().map(|uid| (uid.clone(), ResizePatchResult::Accepted)).collect();
+        let pausing = reconcile(taken, &world.observation(answers)).rollout;
         group.bench_function(BenchmarkId::new("quiet", count), |bencher| {
             bencher.iter_batched(
                 || pausing.clone(),
-                |rollout| black_box(step(rollout, &world.after(Some(&none), Vec::new()))),
+                |rollout| black_box(reconcile(rollout, &world.after(Some(&none), Vec::new()))),
                 BatchSize::PerIteration,
             );
         });

@@ -41,12 +41,12 @@ impl Clock for TokioClock {
 
 /// An instant on both clocks: the monotonic clock stops during system suspend, and the wall clock can be adjusted.
 #[derive(Clone, Copy, Debug)]
-pub struct Moment {
+pub struct DualInstant {
     pub instant: tokio::time::Instant,
     wall: std::time::SystemTime,
 }
 
-impl Moment {
+impl DualInstant {
     pub fn now() -> Self {
         Self { instant: tokio::time::Instant::now(), wall: std::time::SystemTime::now() }
     }

@@ -7,14 +7,14 @@ use serde_json::json;
 
 use crate::cluster::ClusterError;
 use crate::cluster::connect::ConnectError;
-use crate::cluster::explain::Failure;
+use crate::cluster::explain::OperationError;
 use crate::core::exit::Exit;
-use crate::core::objection::Objection;
+use crate::core::objection::PreflightError;
 use crate::core::status::command;
-use crate::engine::before::NoFacts;
-use crate::engine::{EngineError, Failed, HoldError};
+use crate::engine::before::PreflightFailure;
+use crate::engine::{EngineError, LeaseError, RunError};
 use crate::render::preflight_error;
-use crate::render::text::{clean, flow};
+use crate::render::text::{sanitize, wrap_paragraphs};
 use crate::repository::error::PlacementError;
 use crate::repository::git::GitError;
 use crate::source::SourceError;
@@ -38,16 +38,16 @@ impl CommandError {
     }
 
     /// Creates an error from a message.
-    pub fn say(exit: Exit, sentence: impl Into<String>) -> Self {
-        Self::new(exit, anyhow::anyhow!("{}", sentence.into()))
+    pub fn from_message(exit: Exit, message: impl Into<String>) -> Self {
+        Self::new(exit, anyhow::anyhow!("{}", message.into()))
     }
 
-    pub fn usage(sentence: impl Into<String>) -> Self {
-        Self::say(Exit::Usage, sentence)
+    pub fn usage(message: impl Into<String>) -> Self {
+        Self::from_message(Exit::Usage, message)
     }
 
-    pub fn refused(sentence: impl Into<String>) -> Self {
-        Self::say(Exit::RefusedBefore, sentence)
+    pub fn refused(message: impl Into<String>) -> Self {
+        Self::from_message(Exit::Refused, message)
     }
 
     #[must_use]
@@ -82,72 +82,72 @@ impl CommandError {
             let separator = if at == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
             let has_snippet = self.error.is::<SourceError>();
-            let shown = if has_snippet { lines(&cause) } else { clean(&cause).into_owned() };
+            let shown = if has_snippet { clean_lines(&cause) } else { sanitize(&cause).into_owned() };
             let _ = write!(text, "{separator}{shown}");
             printed.push_str(&cause);
         }
         text.push('\n');
         for hint in &self.hints {
-            let _ = writeln!(text, "hint: {}", clean(hint));
+            let _ = writeln!(text, "hint: {}", sanitize(hint));
         }
         // Wrapping would misalign a source snippet.
         if !self.error.is::<SourceError>() {
-            text = flow(&text, columns);
+            text = wrap_paragraphs(&text, columns);
         }
         if let Some(block) = &self.block {
-            let _ = writeln!(text, "{}", lines(block.trim_end()));
+            let _ = writeln!(text, "{}", clean_lines(block.trim_end()));
         }
         text
     }
 }
 
 /// Escapes all control characters except newlines.
-fn lines(text: &str) -> String {
-    text.split('\n').map(|line| clean(line)).collect::<Vec<_>>().join("\n")
+fn clean_lines(text: &str) -> String {
+    text.split('\n').map(|line| sanitize(line)).collect::<Vec<_>>().join("\n")
 }
 
-const CHECK: &str = "`kubectl kapr check` lists the missing permissions and prints RBAC manifests that grant them";
+const CHECK_HINT: &str = "`kubectl kapr check` lists the missing permissions and prints RBAC manifests that grant them";
 
 /// The hint for a write denied by admission.
-const LET_IN: &str = "a run needs a ConfigMap and a Lease, both labelled app.kubernetes.io/managed-by=kubectl-kapr: allow these in the webhook, policy or quota";
+const ADMISSION_HINT: &str = "a run needs a ConfigMap and a Lease, both labelled app.kubernetes.io/managed-by=kubectl-kapr: allow these in the webhook, policy or quota";
 
 impl From<ClusterError> for CommandError {
     fn from(error: ClusterError) -> Self {
         let forbidden = matches!(error, ClusterError::Forbidden { .. });
-        let exit = if forbidden { Exit::RefusedBefore } else { Exit::Unexpected };
+        let exit = if forbidden { Exit::Refused } else { Exit::Unexpected };
         let made = Self::new(exit, error);
-        if forbidden { made.hint(CHECK) } else { made }
+        if forbidden { made.hint(CHECK_HINT) } else { made }
     }
 }
 
 impl From<StoreError> for CommandError {
     fn from(error: StoreError) -> Self {
         match error {
-            StoreError::Forbidden { .. } => Self::new(Exit::RefusedBefore, error).hint(CHECK),
+            StoreError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(CHECK_HINT),
             StoreError::Unreadable { .. } => Self::new(Exit::Unexpected, error)
                 .hint("use the version of kubectl-kapr that wrote it, or delete that ConfigMap to discard this workload's history"),
-            StoreError::Denied { .. } => Self::new(Exit::RefusedBefore, error).hint(LET_IN),
-            StoreError::WebhookSilent { .. } | StoreError::NamespaceEnds { .. } | StoreError::TooLarge { .. } => {
-                Self::new(Exit::RefusedBefore, error)
+            StoreError::Denied { .. } => Self::new(Exit::Refused, error).hint(ADMISSION_HINT),
+            StoreError::WebhookUnavailable { .. } | StoreError::NamespaceTerminating { .. } | StoreError::TooLarge { .. } => {
+                Self::new(Exit::Refused, error)
             }
             StoreError::Conflict { .. } | StoreError::Unknown { .. } => Self::new(Exit::Unexpected, error),
         }
     }
 }
 
-impl From<Objection> for CommandError {
-    fn from(objection: Objection) -> Self {
-        let (hints, block) = (preflight_error::hints(&objection), preflight_error::manifest(&objection));
-        Self { hints, block, ..Self::refused(objection.to_string()) }
+impl From<PreflightError> for CommandError {
+    fn from(error: PreflightError) -> Self {
+        let (hints, block) = (preflight_error::hints(&error), preflight_error::manifest(&error));
+        Self { hints, block, ..Self::refused(error.to_string()) }
     }
 }
 
-impl From<NoFacts> for CommandError {
-    fn from(error: NoFacts) -> Self {
+impl From<PreflightFailure> for CommandError {
+    fn from(error: PreflightFailure) -> Self {
         match error {
-            NoFacts::Refused(objection) | NoFacts::Absent(objection) => objection.into(),
-            NoFacts::Engine(error) => error.into(),
-            NoFacts::Failure(failure) => failure.into(),
+            PreflightFailure::Refused(objection) | PreflightFailure::NotFound(objection) => objection.into(),
+            PreflightFailure::Engine(error) => error.into(),
+            PreflightFailure::Failure(failure) => failure.into(),
         }
     }
 }
@@ -161,44 +161,43 @@ impl From<EngineError> for CommandError {
     }
 }
 
-impl From<HoldError> for CommandError {
-    fn from(error: HoldError) -> Self {
+impl From<LeaseError> for CommandError {
+    fn from(error: LeaseError) -> Self {
         match error {
-            HoldError::Held { ref workload, .. } => {
+            LeaseError::Held { ref workload, .. } => {
                 let follow = format!("to follow it: {}", command("status -w", workload));
-                Self::new(Exit::HeldByAnother, error)
-                    .hint(follow)
-                    .hint("to stop it and take over: rerun with --supersede")
+                Self::new(Exit::LeaseHeld, error).hint(follow).hint("to stop it and take over: rerun with --supersede")
             }
-            HoldError::Store(error) => error.into(),
+            LeaseError::Store(error) => error.into(),
         }
     }
 }
 
-impl From<Failed<Self>> for CommandError {
-    fn from(failed: Failed<Self>) -> Self {
+impl From<RunError<Self>> for CommandError {
+    fn from(failed: RunError<Self>) -> Self {
         match failed {
-            Failed::Hold(error) => error.into(),
-            Failed::Declined(error) => error,
-            Failed::Engine(error) => error.into(),
-            Failed::Overtaken { workload } => {
-                Self::say(Exit::HeldByAnother, "another kapr process just modified the record")
+            RunError::Lease(error) => error.into(),
+            RunError::Declined(error) => error,
+            RunError::Engine(error) => error.into(),
+            RunError::ConcurrentWrite { workload } => {
+                Self::from_message(Exit::LeaseHeld, "another kapr process just modified the record")
                     .hint(format!("to see the run's status: {}", command("status", &workload)))
             }
-            Failed::Shared { workload, with, run, by } => {
-                let sentence = format!("{workload} shares its pods with {with}, whose run {run} by {by} is unfinished");
-                Self::say(Exit::HeldByAnother, sentence)
+            RunError::RelatedRunActive { workload, with, run, by } => {
+                let message = format!("{workload} shares its pods with {with}, whose run {run} by {by} is unfinished");
+                Self::from_message(Exit::LeaseHeld, message)
                     .hint(format!("to follow it: {}", command("status -w", &with)))
                     .hint(format!("to continue or end it: {}, or abort", command("resume", &with)))
             }
-            Failed::TimedOut => {
-                Self::say(Exit::TimedOut, "--timeout expired before the lease was acquired; nothing was changed")
-            }
-            Failed::Interrupted { signal } => {
+            RunError::TimedOut => Self::from_message(
+                Exit::TimedOut,
+                "--timeout expired before the lease was acquired; nothing was changed",
+            ),
+            RunError::Interrupted { signal } => {
                 let exit = if signal == 2 { Exit::Interrupted } else { Exit::Terminated };
-                Self::say(exit, "stopped before anything was changed")
+                Self::from_message(exit, "stopped before anything was changed")
             }
-            Failed::NoRun => Self::refused("the record has no unfinished run"),
+            RunError::NoRun => Self::refused("the record has no unfinished run"),
         }
     }
 }
@@ -228,8 +227,8 @@ impl From<ConnectError> for CommandError {
     }
 }
 
-impl From<Failure> for CommandError {
-    fn from(error: Failure) -> Self {
+impl From<OperationError> for CommandError {
+    fn from(error: OperationError) -> Self {
         Self::new(Exit::Unexpected, error)
     }
 }
@@ -266,8 +265,8 @@ impl From<PlacementError> for CommandError {
             PlacementError::Generated { .. } => "set the values in its source and regenerate it",
             PlacementError::Unverified { .. } => "without --strict, the commit is made and marked as not verified",
             // The diagnostic shows the line and says what to change.
-            PlacementError::Uneditable(complaint) => {
-                return Self { exit: Exit::RefusedBefore, ..SourceError::from(complaint.clone()).into() };
+            PlacementError::Uneditable(diagnostic) => {
+                return Self { exit: Exit::Refused, ..SourceError::from(diagnostic.clone()).into() };
             }
         };
         Self::refused(error.to_string()).hint(hint)
@@ -277,12 +276,12 @@ impl From<PlacementError> for CommandError {
 impl From<GitError> for CommandError {
     fn from(error: GitError) -> Self {
         match error {
-            GitError::NoGit(_) => Self::new(Exit::Usage, error).hint("install git, or add it to $PATH"),
-            GitError::Refused { ref output, .. } => {
+            GitError::Spawn(_) => Self::new(Exit::Usage, error).hint("install git, or add it to $PATH"),
+            GitError::Failed { ref output, .. } => {
                 let output = output.clone();
-                Self::new(Exit::RefusedBefore, error).block(output)
+                Self::new(Exit::Refused, error).block(output)
             }
-            GitError::File { .. } | GitError::Changed { .. } => Self::new(Exit::RefusedBefore, error),
+            GitError::File { .. } | GitError::Changed { .. } => Self::new(Exit::Refused, error),
         }
     }
 }
@@ -306,7 +305,7 @@ mod tests {
             let lines = shown.split('\n').collect::<Vec<_>>();
             prop_assert_eq!(lines.len(), 3);
             prop_assert!(lines[0].starts_with("error: pod ") && lines[1].starts_with("hint: ") && lines[2].is_empty());
-            prop_assert!(lines.iter().all(|line| clean(line) == *line), "{shown:?}");
+            prop_assert!(lines.iter().all(|line| sanitize(line) == *line), "{shown:?}");
             let store = StoreError::Unreadable { what: bad.clone(), reason: bad };
             prop_assert_eq!(CommandError::from(store).render(usize::MAX).lines().count(), 2);
         }

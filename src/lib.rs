@@ -39,15 +39,15 @@ pub fn main() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            commands::session::tell(&format!("error: cannot start: {error}\n"));
+            commands::session::write_stderr(&format!("error: cannot start: {error}\n"));
             return ExitCode::from(Exit::Unexpected.code());
         }
     };
-    let tells_events = cli.tells_events();
+    let tells_events = cli.streams_events();
     let exit = match runtime.block_on(commands::run(cli)) {
         Ok(exit) => exit,
         Err(error) => {
-            commands::session::tell(&error.render(commands::session::stderr_columns()));
+            commands::session::write_stderr(&error.render(commands::session::stderr_columns()));
             if tells_events {
                 let _ = commands::session::print(&error.event(clock::Clock::now(&clock::SystemClock::default())));
             }

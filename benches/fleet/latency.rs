@@ -19,7 +19,7 @@ type Moments = Arc<Mutex<BTreeMap<String, Instant>>>;
 
 pub async fn measure(shop: &Workloads<'_>) -> Result<()> {
     let (Workloads { env, namespace, .. }, count, cpu) = (shop, shop.pods.len(), shop.more_cpu());
-    let (seen, also, told) = (Moments::default(), Moments::default(), Moments::default());
+    let (seen, also, reported) = (Moments::default(), Moments::default(), Moments::default());
     let version = env.bare.get(&format!("/api/v1/namespaces/{namespace}/pods?limit=1")).await?;
     let version = version["metadata"]["resourceVersion"].as_str().context("a version")?.to_owned();
     let path = format!("/api/v1/namespaces/{namespace}/pods?watch=true&resourceVersion={version}");
@@ -35,7 +35,7 @@ pub async fn measure(shop: &Workloads<'_>) -> Result<()> {
         .stderr(Stdio::null())
         .spawn()?;
     let lines = BufReader::new(child.stdout.take().context("a pipe")?).lines();
-    let into = Arc::clone(&told);
+    let into = Arc::clone(&reported);
     let reading = std::thread::spawn(move || {
         for line in lines.map_while(Result::ok) {
             let now = Instant::now();
@@ -52,7 +52,7 @@ pub async fn measure(shop: &Workloads<'_>) -> Result<()> {
     watching.iter().for_each(tokio::task::JoinHandle::abort);
     print_line(&format!(
         "Applied reported after the event on a bare watch: {} (target p99 <= 50ms)",
-        apart(&seen, &told, count)?
+        apart(&seen, &reported, count)?
     ))?;
     print_line(&format!("a second bare watch after the first: {}", apart(&seen, &also, count)?))
 }

@@ -78,10 +78,10 @@ pub fn used(command: &mut Command) -> Result<ProcessUsage> {
     };
     let wall = begun.elapsed();
     if !ended.success() {
-        let mut said = String::new();
+        let mut output = String::new();
         errors.rewind()?;
-        errors.read_to_string(&mut said)?;
-        bail!("{command:?}: {said}");
+        errors.read_to_string(&mut output)?;
+        bail!("{command:?}: {output}");
     }
     Ok(ProcessUsage { peak, wall, processor })
 }

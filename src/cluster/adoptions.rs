@@ -10,33 +10,36 @@ use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, Precond
 use kube::core::{Request as Calls, Resource as _};
 use serde_json::Value;
 
-use super::answer::Meaning;
+use super::answer::ApiErrorClass;
 use super::kube_cluster::list_pods;
 use super::pods_api::PodsApi;
-use super::policies::{ask, get, workloads as calls};
+use super::policies::{get, send_json, workloads as calls};
 use super::translate::pod_view;
 use super::{ClusterError, KubeCluster, explain, workloads};
-use crate::core::adopt::{ReplicaSet, Scene, Write};
+use crate::core::adopt::{AdoptionWrite, ReplicaSet, WorkloadSnapshot};
 use crate::core::workload::WorkloadRef;
 
 /// The result of a write.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Wrote {
+pub enum WriteOutcome {
     /// The resulting object.
     Done(Value),
     /// A conflict, a deleted object or an overloaded server: read again and retry.
-    Again,
+    Retry,
     /// Rejected by validation or admission, with the server's message. Not retryable.
     Refused(String),
 }
 
 /// The cluster operations that an adoption needs.
-pub trait Adoptions: Send + Sync {
+pub trait AdoptionApi: Send + Sync {
     /// The field manager of all writes to workloads.
     fn workload_manager(&self) -> &str;
 
     /// Reads the workload with its ReplicaSets or pods; `None` if it does not exist.
-    fn scene<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<Scene>, ClusterError>>;
+    fn snapshot<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+    ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>>;
 
     /// The workload's `metadata.generation`; `None` if it cannot be read.
     fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>>;
@@ -45,17 +48,20 @@ pub trait Adoptions: Send + Sync {
     fn write<'a>(
         &'a self,
         workload: &'a WorkloadRef,
-        write: &'a Write,
+        write: &'a AdoptionWrite,
         dry_run: bool,
-    ) -> BoxFuture<'a, Result<Wrote, ClusterError>>;
+    ) -> BoxFuture<'a, Result<WriteOutcome, ClusterError>>;
 }
 
-impl Adoptions for KubeCluster {
+impl AdoptionApi for KubeCluster {
     fn workload_manager(&self) -> &str {
         &self.workload_manager
     }
 
-    fn scene<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<Scene>, ClusterError>> {
+    fn snapshot<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+    ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>> {
         async move {
             let what = format!("cannot read {workload}");
             let found = get(&self.read, calls(workload).get(&workload.name, &GetParams::default())).await;
@@ -74,10 +80,10 @@ impl Adoptions for KubeCluster {
                 let api = PodsApi::new(&self.read, &workload.namespace);
                 list_pods(&api, &view.selector, &self.names, pod_view).await?.pods
             };
-            Ok(Some(Scene {
+            Ok(Some(WorkloadSnapshot {
                 kind: workload.kind,
-                sets: sets.into_iter().filter(owned).map(ReplicaSet).collect(),
-                newest: view.template_hash.clone(),
+                replica_sets: sets.into_iter().filter(owned).map(ReplicaSet).collect(),
+                update_revision: view.template_hash.clone(),
                 pods: pods.into_iter().filter(|pod| view.owns(pod) && !pod.terminating).collect(),
                 workload: found,
             }))
@@ -96,25 +102,25 @@ impl Adoptions for KubeCluster {
     fn write<'a>(
         &'a self,
         workload: &'a WorkloadRef,
-        write: &'a Write,
+        write: &'a AdoptionWrite,
         dry_run: bool,
-    ) -> BoxFuture<'a, Result<Wrote, ClusterError>> {
+    ) -> BoxFuture<'a, Result<WriteOutcome, ClusterError>> {
         async move {
             let (calls, name) = match write {
-                Write::Workload(_) | Write::Status(_) => (calls(workload), &workload.name),
-                Write::ReplicaSet { name, .. } | Write::ForgetReplicaSet { name, .. } => {
+                AdoptionWrite::Workload(_) | AdoptionWrite::Status(_) => (calls(workload), &workload.name),
+                AdoptionWrite::ReplicaSet { name, .. } | AdoptionWrite::DeleteReplicaSet { name, .. } => {
                     (Calls::new(Set::url_path(&(), Some(&workload.namespace))), name)
                 }
-                Write::Pod { name, .. } => (Calls::new(Pod::url_path(&(), Some(&workload.namespace))), name),
+                AdoptionWrite::Pod { name, .. } => (Calls::new(Pod::url_path(&(), Some(&workload.namespace))), name),
             };
             let request = match write {
-                Write::Workload(patch)
-                | Write::Status(patch)
-                | Write::ReplicaSet { patch, .. }
-                | Write::Pod { patch, .. } => {
+                AdoptionWrite::Workload(patch)
+                | AdoptionWrite::Status(patch)
+                | AdoptionWrite::ReplicaSet { patch, .. }
+                | AdoptionWrite::Pod { patch, .. } => {
                     let manager = Some(self.workload_manager.clone());
                     let params = PatchParams { dry_run, field_manager: manager, ..PatchParams::default() };
-                    let mut request = if matches!(write, Write::Status(_)) {
+                    let mut request = if matches!(write, AdoptionWrite::Status(_)) {
                         calls.patch_subresource("status", name, &params, &Patch::Merge(patch))
                     } else {
                         calls.patch(name, &params, &Patch::Merge(patch))
@@ -127,22 +133,30 @@ impl Adoptions for KubeCluster {
                     }
                     request
                 }
-                Write::ForgetReplicaSet { uid, version, .. } => {
+                AdoptionWrite::DeleteReplicaSet { uid, version, .. } => {
                     let only = Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) };
                     calls.delete(name, &DeleteParams { dry_run, preconditions: Some(only), ..DeleteParams::default() })
                 }
             };
-            let operation = format!("cannot write {} of {workload}", object(write));
-            match ask(&self.write, request).await {
-                Ok(written) => Ok(Wrote::Done(written)),
-                Err(kube::Error::Api(status)) => match Meaning::of(&status) {
-                    Meaning::Conflict | Meaning::Gone | Meaning::Busy | Meaning::WebhookSilent => Ok(Wrote::Again),
+            let operation = format!("cannot write {} of {workload}", target_name(write));
+            match send_json(&self.write, request).await {
+                Ok(written) => Ok(WriteOutcome::Done(written)),
+                Err(kube::Error::Api(status)) => match ApiErrorClass::of(&status) {
+                    ApiErrorClass::Conflict
+                    | ApiErrorClass::NotFound
+                    | ApiErrorClass::Retryable
+                    | ApiErrorClass::WebhookUnavailable => Ok(WriteOutcome::Retry),
                     // The UID test failed: the pod was replaced by one with the same name.
-                    Meaning::Invalid if matches!(write, Write::Pod { .. }) => Ok(Wrote::Again),
-                    Meaning::Denied | Meaning::Invalid | Meaning::TooLarge | Meaning::NamespaceEnds => {
-                        Ok(Wrote::Refused(explain::one_line(&status.message)))
+                    ApiErrorClass::Invalid if matches!(write, AdoptionWrite::Pod { .. }) => Ok(WriteOutcome::Retry),
+                    ApiErrorClass::Denied
+                    | ApiErrorClass::Invalid
+                    | ApiErrorClass::TooLarge
+                    | ApiErrorClass::NamespaceTerminating => {
+                        Ok(WriteOutcome::Refused(explain::one_line(&status.message)))
                     }
-                    Meaning::NoRight | Meaning::Lost => Err(ClusterError::of(operation, &kube::Error::Api(status))),
+                    ApiErrorClass::Unauthorized | ApiErrorClass::UnknownOutcome => {
+                        Err(ClusterError::of(operation, &kube::Error::Api(status)))
+                    }
                 },
                 Err(error) => Err(ClusterError::of(operation, &error)),
             }
@@ -151,12 +165,12 @@ impl Adoptions for KubeCluster {
     }
 }
 
-const fn object(write: &Write) -> &'static str {
+const fn target_name(write: &AdoptionWrite) -> &'static str {
     match write {
-        Write::Workload(_) => "the template",
-        Write::Status(_) => "the status",
-        Write::ReplicaSet { .. } | Write::ForgetReplicaSet { .. } => "a ReplicaSet",
-        Write::Pod { .. } => "a pod",
+        AdoptionWrite::Workload(_) => "the template",
+        AdoptionWrite::Status(_) => "the status",
+        AdoptionWrite::ReplicaSet { .. } | AdoptionWrite::DeleteReplicaSet { .. } => "a ReplicaSet",
+        AdoptionWrite::Pod { .. } => "a pod",
     }
 }
 

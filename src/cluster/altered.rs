@@ -4,42 +4,43 @@
 use super::WriteMode;
 use crate::core::limit_range::LimitRange;
 use crate::core::pod::PodView;
-use crate::core::resources::{Amounts, Key, Resources};
+use crate::core::resources::{Amounts, ResourceKey, Resources};
 use crate::core::rollout::effect::Resize;
 
 /// The first difference between the pod in the response and the requested values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Altered {
+pub(super) struct ResizeMutation {
     container: String,
-    key: Key,
-    has: Option<u64>,
+    key: ResourceKey,
+    actual: Option<u64>,
     expected: Option<u64>,
 }
 
-pub(super) fn altered(pod: &PodView, resize: &Resize) -> Option<Altered> {
+pub(super) fn find_mutation(pod: &PodView, resize: &Resize) -> Option<ResizeMutation> {
     // If another client also wrote to the pod, only the keys in this patch are compared.
     let is_only_write = pod.generation <= resize.generation + 1;
     resize.expected.iter().find_map(|(name, expected)| {
         let has = pod.containers.get(name.as_str())?.desired;
         let patched = resize.changes.get(name).copied().unwrap_or_default();
-        let differs = |key: &Key| has.get(*key) != expected.get(*key) && (is_only_write || patched.get(*key).is_some());
-        let key = Key::ALL.into_iter().find(differs)?;
-        Some(Altered { container: name.clone(), key, has: has.get(key), expected: expected.get(key) })
+        let differs =
+            |key: &ResourceKey| has.get(*key) != expected.get(*key) && (is_only_write || patched.get(*key).is_some());
+        let key = ResourceKey::ALL.into_iter().find(differs)?;
+        Some(ResizeMutation { container: name.clone(), key, actual: has.get(key), expected: expected.get(key) })
     })
 }
 
-impl Altered {
+impl ResizeMutation {
     /// Whether the difference is the default limit of `range`.
     pub(super) fn is_default_of(&self, range: &LimitRange) -> bool {
         let defaults = Resources { requests: Amounts::default(), limits: range.default };
-        self.expected.is_none() && self.has.is_some() && defaults.get(self.key) == self.has
+        self.expected.is_none() && self.actual.is_some() && defaults.get(self.key) == self.actual
     }
 
     /// Describes the mutation. `mutator` names its likely source.
-    pub(super) fn told(&self, mode: WriteMode, mutator: &str) -> String {
-        let Self { container, key, has, expected } = self;
+    pub(super) fn message(&self, mode: WriteMode, mutator: &str) -> String {
+        let Self { container, key, actual, expected } = self;
         let show = |value: &Option<u64>| value.map_or_else(|| "none".to_owned(), |value| key.exact(value));
-        let (is, wanted) = (show(has), show(expected));
+        let (is, wanted) = (show(actual), show(expected));
         match (mode, expected) {
             (WriteMode::DryRun, None) => {
                 format!("{mutator} would add {key}={is} to container {container}, which cannot be removed")
@@ -83,7 +84,7 @@ mod tests {
         let before = pod(&[("app", "requests.cpu=70m,requests.memory=8Mi")]);
         let resize = Resize::new(&before, containers(&[("app", "requests.cpu=30m")]), &Resources::default());
         let answered = PodView { generation, ..pod(&[("app", answer)]) };
-        let found = altered(&answered, &resize).map(|found| found.told(WriteMode::Real, "the policy"));
+        let found = find_mutation(&answered, &resize).map(|found| found.message(WriteMode::Real, "the policy"));
         assert_eq!(found.as_deref(), want);
     }
 }

@@ -11,10 +11,10 @@ use serde::{Deserialize, Deserializer};
 const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// Set per container by a `VerticalPodAutoscaler` while its `startupBoost` is active.
-const OF_AUTOSCALER: &str = "vpaCpuStartupBoost/";
+const VPA_BOOST_PREFIX: &str = "vpaCpuStartupBoost/";
 
 /// Set by kube-startup-cpu-boost. Contains the CPU values from before the boost.
-const OF_CPU_BOOST: &str = "autoscaling.x-k8s.io/startup-cpu-boost";
+const CPU_BOOST_ANNOTATION: &str = "autoscaling.x-k8s.io/startup-cpu-boost";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Annotations {
@@ -44,13 +44,13 @@ fn boosted(text: &str) -> Vec<Box<str>> {
 
 impl<'de> Deserialize<'de> for Annotations {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(Reader)
+        from.deserialize_map(AnnotationsVisitor)
     }
 }
 
-struct Reader;
+struct AnnotationsVisitor;
 
-impl<'de> Visitor<'de> for Reader {
+impl<'de> Visitor<'de> for AnnotationsVisitor {
     type Value = Annotations;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -60,13 +60,13 @@ impl<'de> Visitor<'de> for Reader {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Annotations, A::Error> {
         let mut found = Annotations::default();
         while let Some(key) = map.next_key::<Cow<'de, str>>()? {
-            if key == OF_CPU_BOOST {
+            if key == CPU_BOOST_ANNOTATION {
                 found.boosted.extend(boosted(&map.next_value::<Cow<'de, str>>()?));
                 continue;
             }
             map.next_value::<IgnoredAny>()?;
             found.is_mirror |= key == MIRROR;
-            found.boosted.extend(key.strip_prefix(OF_AUTOSCALER).map(Into::into));
+            found.boosted.extend(key.strip_prefix(VPA_BOOST_PREFIX).map(Into::into));
         }
         found.boosted.sort();
         found.boosted.dedup();
@@ -84,10 +84,10 @@ mod tests {
     #[rstest]
     #[case::no_boost("app", json!("x"), &[])]
     #[case::by_an_autoscaler("vpaCpuStartupBoost/app", json!(r#"{"requests":{"cpu":"100m"},"limits":{}}"#), &["app"])]
-    #[case::by_cpu_boost(OF_CPU_BOOST, json!(r#"{"initCPURequests":{"app":"1","log":"1"},"initCPULimits":{"app":"2"}}"#), &["app", "log"])]
-    #[case::active(OF_CPU_BOOST, json!(r#"{"state":"Active","initCPULimits":{"app":"2"}}"#), &["app"])]
-    #[case::reverted(OF_CPU_BOOST, json!(r#"{"state":"Reverted","initCPULimits":{"app":"2"}}"#), &[])]
-    #[case::unparsable(OF_CPU_BOOST, json!("soon"), &[])]
+    #[case::by_cpu_boost(CPU_BOOST_ANNOTATION, json!(r#"{"initCPURequests":{"app":"1","log":"1"},"initCPULimits":{"app":"2"}}"#), &["app", "log"])]
+    #[case::active(CPU_BOOST_ANNOTATION, json!(r#"{"state":"Active","initCPULimits":{"app":"2"}}"#), &["app"])]
+    #[case::reverted(CPU_BOOST_ANNOTATION, json!(r#"{"state":"Reverted","initCPULimits":{"app":"2"}}"#), &[])]
+    #[case::unparsable(CPU_BOOST_ANNOTATION, json!("soon"), &[])]
     fn detects_startup_boosts(#[case] key: &str, #[case] value: serde_json::Value, #[case] want: &[&str]) {
         let text = json!({"note": "y", key: value}).to_string();
         let found: Annotations = serde_json::from_str(&text).unwrap();

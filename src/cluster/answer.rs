@@ -5,9 +5,9 @@ use kube::core::Status;
 
 /// The class of an API error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Meaning {
+pub enum ApiErrorClass {
     /// The user is not authenticated or not authorized.
-    NoRight,
+    Unauthorized,
     /// Denied by a webhook, an admission policy or a quota. Not retryable.
     Denied,
     /// The object failed validation.
@@ -15,20 +15,20 @@ pub enum Meaning {
     /// The object exceeds the API server's size limit.
     TooLarge,
     /// The namespace is terminating or deleted.
-    NamespaceEnds,
+    NamespaceTerminating,
     /// An admission webhook did not respond. Nothing was written, and a retry may succeed.
-    WebhookSilent,
+    WebhookUnavailable,
     /// The object already exists or was modified since it was read.
     Conflict,
     /// The object does not exist.
-    Gone,
+    NotFound,
     /// Nothing was written, and a retry may succeed.
-    Busy,
+    Retryable,
     /// The write may or may not have been applied.
-    Lost,
+    UnknownOutcome,
 }
 
-impl Meaning {
+impl ApiErrorClass {
     pub fn of(status: &Status) -> Self {
         let words = &*status.message;
         let details = status.details.as_ref();
@@ -43,26 +43,26 @@ impl Meaning {
             return Self::Denied;
         }
         if words.contains("failed calling webhook ") {
-            return Self::WebhookSilent;
+            return Self::WebhookUnavailable;
         }
         if has_cause("NamespaceTerminating") || is_about("namespaces") && status.code == 404 {
-            return Self::NamespaceEnds;
+            return Self::NamespaceTerminating;
         }
         if has_cause("FieldValueTooLong") || status.code == 413 || words.contains("request is too large") {
             return Self::TooLarge;
         }
         match status.code {
-            401 => Self::NoRight,
+            401 => Self::Unauthorized,
             // Only the authorizer's message names the user and the verb.
-            403 if words.contains("User \"") && words.contains(" cannot ") => Self::NoRight,
+            403 if words.contains("User \"") && words.contains(" cannot ") => Self::Unauthorized,
             403 => Self::Denied,
-            404 => Self::Gone,
+            404 => Self::NotFound,
             // Concurrent creates conflicted while updating the quota's usage.
-            409 if is_about("resourcequotas") => Self::Busy,
+            409 if is_about("resourcequotas") => Self::Retryable,
             409 => Self::Conflict,
             400 | 405 | 415 | 422 => Self::Invalid,
-            500..=599 => Self::Lost,
-            _ => Self::Busy,
+            500..=599 => Self::UnknownOutcome,
+            _ => Self::Retryable,
         }
     }
 }
@@ -83,9 +83,9 @@ mod tests {
     #[rstest]
     fn a_webhook_denial_is_recognized_with_any_code(#[values(400, 401, 403, 409, 422, 429, 500)] code: u16) {
         let words = "admission webhook \"team.example.com\" denied the request: label team is required";
-        assert_eq!(Meaning::of(&status(code, words, &json!({}))), Meaning::Denied);
+        assert_eq!(ApiErrorClass::of(&status(code, words, &json!({}))), ApiErrorClass::Denied);
         let words = "admission webhook \"team.example.com\" denied the request without explanation";
-        assert_eq!(Meaning::of(&status(code, words, &json!({}))), Meaning::Denied);
+        assert_eq!(ApiErrorClass::of(&status(code, words, &json!({}))), ApiErrorClass::Denied);
     }
 
     #[rstest]
@@ -94,55 +94,55 @@ mod tests {
             "ValidatingAdmissionPolicy 'team' with binding 'team' denied request: every object needs the label team";
         let details = json!({"name": "x", "kind": "configmaps", "causes": [{"message": denial}]});
         let words = format!("configmaps \"x\" is forbidden: {denial}");
-        assert_eq!(Meaning::of(&status(code, &words, &details)), Meaning::Denied);
+        assert_eq!(ApiErrorClass::of(&status(code, &words, &details)), ApiErrorClass::Denied);
     }
 
     #[rstest]
     #[case::quota(
         403, "configmaps \"x\" is forbidden: exceeded quota: q, requested: count/configmaps=1, used: count/configmaps=1, limited: count/configmaps=1",
-        json!({"name": "x", "kind": "configmaps"}), Meaning::Denied
+        json!({"name": "x", "kind": "configmaps"}), ApiErrorClass::Denied
     )]
-    #[case::another_plugin(403, "pods \"x\" is forbidden: node \"a\" not found", json!({}), Meaning::Denied)]
+    #[case::another_plugin(403, "pods \"x\" is forbidden: node \"a\" not found", json!({}), ApiErrorClass::Denied)]
     #[case::webhook_without_answer(
         500, "Internal error occurred: failed calling webhook \"team.example.com\": failed to call webhook: the server is currently unable to handle the request",
-        json!({"causes": [{"message": "failed calling webhook"}]}), Meaning::WebhookSilent
+        json!({"causes": [{"message": "failed calling webhook"}]}), ApiErrorClass::WebhookUnavailable
     )]
     #[case::missing_permission(
         403, "configmaps \"x\" is forbidden: User \"eve\" cannot patch resource \"configmaps\" in API group \"\" in the namespace \"shop\"",
-        json!({"name": "x", "kind": "configmaps"}), Meaning::NoRight
+        json!({"name": "x", "kind": "configmaps"}), ApiErrorClass::Unauthorized
     )]
-    #[case::unknown_user(401, "Unauthorized", json!({}), Meaning::NoRight)]
+    #[case::unknown_user(401, "Unauthorized", json!({}), ApiErrorClass::Unauthorized)]
     #[case::namespace_terminating(
         403, "configmaps \"x\" is forbidden: unable to create new content in namespace shop because it is being terminated",
         json!({"causes": [{"reason": "NamespaceTerminating", "message": "namespace shop is being terminated"}]}),
-        Meaning::NamespaceEnds
+        ApiErrorClass::NamespaceTerminating
     )]
-    #[case::namespace_gone(404, "namespaces \"shop\" not found", json!({"name": "shop", "kind": "namespaces"}), Meaning::NamespaceEnds)]
+    #[case::namespace_gone(404, "namespaces \"shop\" not found", json!({"name": "shop", "kind": "namespaces"}), ApiErrorClass::NamespaceTerminating)]
     #[case::too_large(
         422, "ConfigMap \"x\" is invalid: []: Too long: may not be more than 1048576 bytes",
-        json!({"kind": "ConfigMap", "causes": [{"reason": "FieldValueTooLong"}]}), Meaning::TooLarge
+        json!({"kind": "ConfigMap", "causes": [{"reason": "FieldValueTooLong"}]}), ApiErrorClass::TooLarge
     )]
-    #[case::much_too_large(413, "Request entity too large: limit is 3145728", json!({}), Meaning::TooLarge)]
-    #[case::invalid(422, "ConfigMap \"x\" is invalid: data: Invalid value", json!({"kind": "ConfigMap"}), Meaning::Invalid)]
-    #[case::already_exists(409, "configmaps \"x\" already exists", json!({"kind": "configmaps"}), Meaning::Conflict)]
+    #[case::much_too_large(413, "Request entity too large: limit is 3145728", json!({}), ApiErrorClass::TooLarge)]
+    #[case::invalid(422, "ConfigMap \"x\" is invalid: data: Invalid value", json!({"kind": "ConfigMap"}), ApiErrorClass::Invalid)]
+    #[case::already_exists(409, "configmaps \"x\" already exists", json!({"kind": "configmaps"}), ApiErrorClass::Conflict)]
     #[case::changed(
         409, "Operation cannot be fulfilled on configmaps \"x\": the object has been modified; please apply your changes to the latest version and try again",
-        json!({"kind": "configmaps"}), Meaning::Conflict
+        json!({"kind": "configmaps"}), ApiErrorClass::Conflict
     )]
     #[case::quota_changed(
         409, "Operation cannot be fulfilled on resourcequotas \"q\": the object has been modified; please apply your changes to the latest version and try again",
-        json!({"kind": "resourcequotas"}), Meaning::Busy
+        json!({"kind": "resourcequotas"}), ApiErrorClass::Retryable
     )]
-    #[case::gone(404, "configmaps \"x\" not found", json!({"kind": "configmaps"}), Meaning::Gone)]
-    #[case::too_many(429, "The server has received too many requests and has asked us to try again later", json!({}), Meaning::Busy)]
-    #[case::no_leader(500, "etcdserver: leader changed", json!({}), Meaning::Lost)]
-    #[case::overloaded(503, "apiserver not ready", json!({}), Meaning::Lost)]
+    #[case::gone(404, "configmaps \"x\" not found", json!({"kind": "configmaps"}), ApiErrorClass::NotFound)]
+    #[case::too_many(429, "The server has received too many requests and has asked us to try again later", json!({}), ApiErrorClass::Retryable)]
+    #[case::no_leader(500, "etcdserver: leader changed", json!({}), ApiErrorClass::UnknownOutcome)]
+    #[case::overloaded(503, "apiserver not ready", json!({}), ApiErrorClass::UnknownOutcome)]
     fn classifies_api_errors(
         #[case] code: u16,
         #[case] words: &str,
         #[case] details: Value,
-        #[case] expected: Meaning,
+        #[case] expected: ApiErrorClass,
     ) {
-        assert_eq!(Meaning::of(&status(code, words, &details)), expected);
+        assert_eq!(ApiErrorClass::of(&status(code, words, &details)), expected);
     }
 }

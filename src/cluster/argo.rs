@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::ClusterError;
 use super::policies::{get, workloads};
-use super::seen_workload::{self, SeenWorkload, api};
-use super::workloads::{Set, sets, unread, view, with_sets};
+use super::seen_workload::{self, PartialWorkload, api};
+use super::workloads::{ReplicaSetInfo, list_replica_sets, read_error, view, with_replica_sets};
 use crate::core::adopt::argo::MIN_COLLISION_COUNT;
 use crate::core::adopt::quote_quantities;
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
@@ -28,16 +28,16 @@ pub(super) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let namespace = &reference.namespace;
     let found = get(client, workloads(reference).get(&reference.name, &GetParams::default())).await;
     let found = found.and_then(|found| found.map(decode).transpose());
-    let Some(mut found) = found.map_err(|error| unread(reference, &error))? else { return Ok(None) };
+    let Some(mut found) = found.map_err(|error| read_error(reference, &error))? else { return Ok(None) };
     if let Some(of) = found.spec.workload_ref.take_if(|of| of.kind == WorkloadKind::Deployment.name()) {
         let deployments = api::<seen_workload::Status>(client, WorkloadKind::Deployment, namespace);
-        let deployment = deployments.get_opt(&of.name).await.map_err(|error| unread(reference, &error))?;
+        let deployment = deployments.get_opt(&of.name).await.map_err(|error| read_error(reference, &error))?;
         found.spec.template = deployment.and_then(|found| found.spec.template);
     }
     let view = view(reference, &found);
     let status = found.status.unwrap_or_default();
-    let sets = sets(client, &view).await?;
-    let is_stable = |set: &&Set| status.stable.is_none() || set.template_hash == status.stable;
+    let sets = list_replica_sets(client, &view).await?;
+    let is_stable = |set: &&ReplicaSetInfo| status.stable.is_none() || set.template_hash == status.stable;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
     let is_paused = view.is_paused || status.current_pod_hash != status.stable;
     let needed = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
@@ -47,11 +47,11 @@ pub(super) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
         pod_owners,
         is_paused,
         stale_hash,
-        ..with_sets(view, sets)
+        ..with_replica_sets(view, sets)
     }))
 }
 
-fn decode(mut rollout: Value) -> kube::Result<SeenWorkload<Status>> {
+fn decode(mut rollout: Value) -> kube::Result<PartialWorkload<Status>> {
     quote_quantities(&mut rollout);
     serde_json::from_value(rollout).map_err(kube::Error::SerdeError)
 }

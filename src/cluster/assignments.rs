@@ -6,8 +6,8 @@ use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::connect::Connection;
-use super::lifecycle::Change;
-use super::rights::{Purpose, Right, rights_for};
+use super::lifecycle::LifecycleWatchEvent;
+use super::rights::{Permission, RbacFeature, permissions_for};
 use super::{lifecycle_kube, lifecycle_views};
 use crate::core::eviction::objects::EvictionView;
 
@@ -21,7 +21,11 @@ pub struct Assignment {
 /// The responder's interface to the cluster.
 pub trait Assignments {
     /// Watches one namespace, or all if `None`. Starts with a complete list and never ends.
-    fn watch_assignments(&self, namespace: Option<&str>, responder: &str) -> BoxStream<'static, Change<Assignment>>;
+    fn watch_assignments(
+        &self,
+        namespace: Option<&str>,
+        responder: &str,
+    ) -> BoxStream<'static, LifecycleWatchEvent<Assignment>>;
 }
 
 /// The kube implementation of [`Assignments`].
@@ -37,7 +41,11 @@ impl KubeAssignments {
 }
 
 impl Assignments for KubeAssignments {
-    fn watch_assignments(&self, namespace: Option<&str>, responder: &str) -> BoxStream<'static, Change<Assignment>> {
+    fn watch_assignments(
+        &self,
+        namespace: Option<&str>,
+        responder: &str,
+    ) -> BoxStream<'static, LifecycleWatchEvent<Assignment>> {
         let api: Api<Eviction> = match namespace {
             Some(namespace) => Api::namespaced(self.watch.clone(), namespace),
             None => Api::all(self.watch.clone()),
@@ -52,12 +60,12 @@ impl Assignments for KubeAssignments {
 }
 
 /// The permissions every responder needs, excluding those of its handler.
-pub fn rights_to_respond() -> Vec<Right> {
-    let reads = |right: &Right| ["get", "list", "watch"].contains(&right.verb);
-    let needed = |right: &Right| match (right.resource, right.subresource) {
+pub fn responder_permissions() -> Vec<Permission> {
+    let reads = |right: &Permission| ["get", "list", "watch"].contains(&right.verb);
+    let needed = |right: &Permission| match (right.resource, right.subresource) {
         ("pods" | "evictions", "") => reads(right),
         ("evictions", "status") => true,
         _ => false,
     };
-    rights_for(Purpose::Evict).into_iter().filter(needed).collect()
+    permissions_for(RbacFeature::Evict).into_iter().filter(needed).collect()
 }

@@ -13,9 +13,9 @@ use super::{ClusterError, explain, workloads};
 use crate::core::eviction::event::BudgetView;
 
 /// The PDBs of a namespace, with their selectors.
-pub struct Budgets(Vec<(LabelSelector, BudgetView)>);
+pub struct PdbList(Vec<(LabelSelector, BudgetView)>);
 
-impl Budgets {
+impl PdbList {
     pub async fn list(client: &Client, namespace: &str) -> Result<Self, ClusterError> {
         let api = Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace);
         list(&api, ListParams::default().limit(500), "PodDisruptionBudgets", view).await.map(Self)
@@ -47,8 +47,8 @@ fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
         needed: number(|status| status.desired_healthy),
         allowed: number(|status| status.disruptions_allowed),
         expected: number(|status| status.expected_pods),
-        trouble: trouble.map(|condition| explain::one_line(&condition.message)).unwrap_or_default(),
-        counts_pods: matches!(spec.min_available, Some(IntOrString::Int(_))),
+        sync_error: trouble.map(|condition| explain::one_line(&condition.message)).unwrap_or_default(),
+        has_integer_min_available: matches!(spec.min_available, Some(IntOrString::Int(_))),
         always_allows_unhealthy: spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow"),
     };
     Some((selector, view))

@@ -8,32 +8,33 @@ use http::StatusCode;
 use tokio::time::Instant;
 
 /// The length of the grace period.
-pub(super) const READS_ROLES: Duration = Duration::from_secs(5);
+pub(super) const AUTH_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct Comeback(Mutex<Server>);
+pub(super) struct AuthGrace(Mutex<ServerState>);
 
 #[derive(Default)]
-enum Server {
+enum ServerState {
     #[default]
-    There,
-    Away,
-    Back(Instant),
+    Up,
+    Unreachable,
+    Recovered(Instant),
 }
 
-impl Comeback {
+impl AuthGrace {
     /// Records that the server was unreachable. The grace period starts with its next response.
-    pub(super) fn expect(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Server::Away;
+    pub(super) fn mark_unreachable(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = ServerState::Unreachable;
     }
 
     /// Records a response and returns whether it is a 401 or 403 within the grace period.
-    pub(super) fn is_early(&self, status: StatusCode) -> bool {
+    pub(super) fn is_transient_rejection(&self, status: StatusCode) -> bool {
         let mut server = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Server::Away = *server {
-            *server = Server::Back(Instant::now());
+        if let ServerState::Unreachable = *server {
+            *server = ServerState::Recovered(Instant::now());
         }
-        matches!(status.as_u16(), 401 | 403) && matches!(*server, Server::Back(at) if at.elapsed() < READS_ROLES)
+        matches!(status.as_u16(), 401 | 403)
+            && matches!(*server, ServerState::Recovered(at) if at.elapsed() < AUTH_GRACE_PERIOD)
     }
 }
 
@@ -43,12 +44,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn auth_errors_are_transient_only_right_after_a_restart() {
-        let comeback = Comeback::default();
-        assert!(!comeback.is_early(StatusCode::FORBIDDEN));
-        comeback.expect();
+        let comeback = AuthGrace::default();
+        assert!(!comeback.is_transient_rejection(StatusCode::FORBIDDEN));
+        comeback.mark_unreachable();
         tokio::time::advance(Duration::from_mins(1)).await;
-        assert!(comeback.is_early(StatusCode::FORBIDDEN) && !comeback.is_early(StatusCode::NOT_FOUND));
-        tokio::time::advance(READS_ROLES).await;
-        assert!(!comeback.is_early(StatusCode::FORBIDDEN));
+        assert!(
+            comeback.is_transient_rejection(StatusCode::FORBIDDEN)
+                && !comeback.is_transient_rejection(StatusCode::NOT_FOUND)
+        );
+        tokio::time::advance(AUTH_GRACE_PERIOD).await;
+        assert!(!comeback.is_transient_rejection(StatusCode::FORBIDDEN));
     }
 }

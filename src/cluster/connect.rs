@@ -13,11 +13,11 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::environment::Environment;
-use super::link::{Hooks, Link, Mode, Rebuild};
+use super::link::{ClientMode, Hooks, Middleware, Rebuild};
 use super::plugin;
-use super::target::{self, Target};
+use super::target::{self, ResolvedConfig};
 use super::transport;
-use crate::core::recommendation::is_name;
+use crate::core::recommendation::is_valid_name;
 
 /// kubectl's connection flags. An unset field means kubectl's default.
 #[derive(Clone)]
@@ -124,7 +124,7 @@ pub enum ConnectError {
     #[error("{what} \"{name}\" in kubeconfig {} is not valid: {reason}", path.display())]
     BadEntry { what: &'static str, name: String, path: PathBuf, reason: String },
     #[error("{owner} has both {one} and {other}; only one of them can be used")]
-    Both { owner: String, one: &'static str, other: &'static str },
+    ConflictingFields { owner: String, one: &'static str, other: &'static str },
     #[error("namespace {name:?} is not a valid name: lower-case letters, digits and '-' only, at most 63 characters")]
     BadNamespace { name: String },
     #[error("cluster \"{cluster}\" has no server address")]
@@ -167,7 +167,7 @@ pub struct Connection {
     pub namespace: String,
     /// The kubeconfig user name, followed by `as NAME` when impersonating.
     pub user: String,
-    link: Arc<Link>,
+    middleware: Arc<Middleware>,
 }
 
 impl fmt::Debug for Connection {
@@ -193,12 +193,12 @@ impl Connection {
         let first = target::resolve(&options, &environment)?;
         // The namespace becomes part of every request path.
         let namespace = first.config.default_namespace.clone();
-        if !is_name(&namespace, 63) {
+        if !is_valid_name(&namespace, 63) {
             return Err(ConnectError::BadNamespace { name: namespace });
         }
         let client = make_client(&first, &environment, &invocation.hooks).await?;
         let rebuild = rebuild(&options, &environment, &first, &invocation.hooks);
-        let link = Link::new(
+        let link = Middleware::new(
             (first.server_url.clone(), first.proxy.clone()),
             client,
             options.request_timeout,
@@ -209,7 +209,7 @@ impl Connection {
             context: first.context,
             cluster_name: first.cluster_name,
             user: first.user,
-            ..Self::over(link, first.server_url, namespace)
+            ..Self::with_middleware(link, first.server_url, namespace)
         })
     }
 
@@ -217,69 +217,73 @@ impl Connection {
     pub fn from_client(client: kube::Client, namespace: impl Into<String>) -> Self {
         let server = "the embedded cluster".to_owned();
         let timeout = Some(ConnectOptions::DEFAULT_REQUEST_TIMEOUT);
-        let link = Link::new((server.clone(), None), client, timeout, Invocation::default(), None);
-        Self::over(link, server, namespace.into())
+        let link = Middleware::new((server.clone(), None), client, timeout, Invocation::default(), None);
+        Self::with_middleware(link, server, namespace.into())
     }
 
-    fn over(link: Arc<Link>, server_url: String, namespace: String) -> Self {
+    fn with_middleware(middleware: Arc<Middleware>, server_url: String, namespace: String) -> Self {
         Self {
-            read: Link::client(&link, Mode::Read, &namespace),
-            write: Link::client(&link, Mode::Write, &namespace),
-            watch: Link::client(&link, Mode::Watch, &namespace),
+            read: Middleware::client(&middleware, ClientMode::Read, &namespace),
+            write: Middleware::client(&middleware, ClientMode::Write, &namespace),
+            watch: Middleware::client(&middleware, ClientMode::Watch, &namespace),
             context: None,
             cluster_name: None,
             server_url,
             namespace,
             user: "unknown".to_owned(),
-            link,
+            middleware,
         }
     }
 
     /// Reloads the kubeconfig and replaces the credentials of all clients, including clones. This happens automatically
     /// on a 401 and at [`Self::valid_until`].
     pub async fn reconnect(&self) -> Result<(), ConnectError> {
-        self.link.rebuild().await
+        self.middleware.rebuild().await
     }
 
     /// When the credentials expire, if known.
     pub fn valid_until(&self) -> Option<Timestamp> {
-        self.link.valid_until()
+        self.middleware.valid_until()
     }
 
     /// How far the server's clock is ahead of the local one, to about a second, from the latest `Date` header. `None`
     /// before the first response.
     pub fn clock_skew(&self) -> Option<SignedDuration> {
-        self.link.clock_skew()
+        self.middleware.clock_skew()
     }
 
     /// Enables the cache for responses that are the same for every workload of a fleet.
-    pub fn share_answers(&self) {
-        self.link.share_answers();
+    pub fn enable_response_cache(&self) {
+        self.middleware.enable_response_cache();
     }
 
     /// Sets the `Kubectl-Session` header of later requests, once the run ID is known.
     pub fn set_session(&self, session: &str) {
-        self.link.set_session(session);
+        self.middleware.set_session(session);
     }
 }
 
-async fn make_client(target: &Target, environment: &Environment, hooks: &Hooks) -> Result<kube::Client, ConnectError> {
+async fn make_client(
+    target: &ResolvedConfig,
+    environment: &Environment,
+    hooks: &Hooks,
+) -> Result<kube::Client, ConnectError> {
     let mut config = target.config.clone();
-    let end = plugin::log_in(&mut config.auth_info, environment, hooks.plugin.as_ref()).await;
+    let end = plugin::run_exec_plugin(&mut config.auth_info, environment, hooks.plugin.as_ref()).await;
     let end = end.map_err(|reason| ConnectError::Credentials { user: target.login.clone(), reason })?;
     // kube blocks on file reads and on the command of a legacy auth provider.
     let http2 = !environment.disable_http2;
     let made = tokio::task::spawn_blocking(move || transport::client(&config, http2)).await;
     match made {
         Ok(Ok(client)) => Ok(client.with_valid_until(end)),
-        Ok(Err(error)) => Err(target::translate(&error, target)),
+        Ok(Err(error)) => Err(target::connect_error(&error, target)),
         Err(stopped) => Err(ConnectError::Client { server: target.server_url.clone(), reason: stopped.to_string() }),
     }
 }
 
 /// Pins the initial context, so that `kubectl config use-context` in another terminal cannot move a run to another
 /// cluster.
-fn rebuild(options: &ConnectOptions, environment: &Environment, first: &Target, hooks: &Hooks) -> Rebuild {
+fn rebuild(options: &ConnectOptions, environment: &Environment, first: &ResolvedConfig, hooks: &Hooks) -> Rebuild {
     let mut options = options.clone();
     options.context.clone_from(&first.context);
     let (environment, hooks) = (environment.clone(), hooks.clone());

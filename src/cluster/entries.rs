@@ -11,7 +11,7 @@ use super::connect::ConnectError;
 use crate::core::nearest::nearest;
 
 #[derive(Deserialize)]
-pub struct Named {
+pub struct NamedEntry {
     pub name: String,
     #[serde(alias = "context", alias = "cluster", alias = "user")]
     pub entry: Option<Value>,
@@ -19,7 +19,7 @@ pub struct Named {
 
 /// Unparsed entries of one kind, by name.
 #[derive(Debug, Default)]
-pub struct Entries(BTreeMap<String, Entry>);
+pub struct KubeconfigEntries(BTreeMap<String, Entry>);
 
 #[derive(Debug)]
 struct Entry {
@@ -30,9 +30,9 @@ struct Entry {
 /// Maximum number of names listed in an error message.
 const LISTED_NAMES: usize = 12;
 
-impl Entries {
-    pub fn add(&mut self, named: Option<Vec<Named>>, file: &Path) {
-        for Named { name, entry } in named.into_iter().flatten() {
+impl KubeconfigEntries {
+    pub fn add(&mut self, named: Option<Vec<NamedEntry>>, file: &Path) {
+        for NamedEntry { name, entry } in named.into_iter().flatten() {
             self.0.entry(name).or_insert(Entry { content: entry.unwrap_or_default(), file: file.to_owned() });
         }
     }
@@ -50,10 +50,10 @@ impl Entries {
         required: bool,
     ) -> Result<T, ConnectError> {
         let Some(entry) = self.0.get(name) else {
-            let unknown = || ConnectError::Unknown { what, name: name.to_owned(), known: self.known(name) };
+            let unknown = || ConnectError::Unknown { what, name: name.to_owned(), known: self.known_names(name) };
             return if required { Err(unknown()) } else { Ok(T::default()) };
         };
-        let content = settled(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
+        let content = normalize(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
         serde_json::from_value(content).map_err(|error| {
             // The text before "expected" may quote a token.
             let reason = error.to_string();
@@ -64,7 +64,7 @@ impl Entries {
     }
 
     /// The names for an error message. A long list is truncated and starts with the closest match to `like`.
-    pub fn known(&self, like: &str) -> String {
+    pub fn known_names(&self, like: &str) -> String {
         let mut names: Vec<&str> = self.names().collect();
         let more = names.len().saturating_sub(LISTED_NAMES);
         match more {
@@ -80,7 +80,7 @@ impl Entries {
 }
 
 /// Drops empty fields and resolves relative paths against the kubeconfig's directory.
-fn settled(content: Value, folder: &Path) -> Value {
+fn normalize(content: Value, folder: &Path) -> Value {
     let Value::Object(mut fields) = content else {
         return if content.is_null() { Value::Object(serde_json::Map::new()) } else { content };
     };
@@ -110,10 +110,10 @@ mod tests {
 
     #[test]
     fn a_truncated_list_starts_with_the_closest_name() {
-        let mut entries = Entries::default();
+        let mut entries = KubeconfigEntries::default();
         let names = (0..40).map(|i| format!("team-{i:02}")).chain(["prod-eu".to_owned(), "prod-us".to_owned()]);
-        entries.add(Some(names.map(|name| Named { name, entry: None }).collect()), Path::new("config"));
-        let known = entries.known("prd-eu");
+        entries.add(Some(names.map(|name| NamedEntry { name, entry: None }).collect()), Path::new("config"));
+        let known = entries.known_names("prd-eu");
         assert!(known.starts_with("prod-eu, ") && known.ends_with(" and 30 more"), "{known}");
     }
 }

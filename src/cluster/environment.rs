@@ -17,18 +17,18 @@ pub struct Environment {
     pub in_cluster: bool,
     /// `$DISABLE_HTTP2`, as in client-go: for proxies that break HTTP/2.
     pub disable_http2: bool,
-    pub plugin_may: PluginMay,
+    pub plugin_terminal: PluginTerminal,
 }
 
 /// A credential plugin's access to the terminal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum PluginMay {
+pub enum PluginTerminal {
     /// No access, during shell completion.
-    KeepQuiet,
+    Silent,
     #[default]
-    Tell,
+    OutputOnly,
     /// Stdin is a terminal, so the plugin may prompt.
-    Ask,
+    Interactive,
 }
 
 impl Environment {
@@ -46,7 +46,11 @@ impl Environment {
             no_proxy: text("NO_PROXY").or_else(|| text("no_proxy")),
             in_cluster: text("KUBERNETES_SERVICE_HOST").is_some() && text("KUBERNETES_SERVICE_PORT").is_some(),
             disable_http2: text("DISABLE_HTTP2").is_some(),
-            plugin_may: if std::io::stdin().is_terminal() { PluginMay::Ask } else { PluginMay::Tell },
+            plugin_terminal: if std::io::stdin().is_terminal() {
+                PluginTerminal::Interactive
+            } else {
+                PluginTerminal::OutputOnly
+            },
         }
     }
 }

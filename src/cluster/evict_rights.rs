@@ -1,24 +1,24 @@
 //! The RBAC permissions for each eviction mode.
 
-use super::rights::{Purpose, Right, rights_for};
+use super::rights::{Permission, RbacFeature, permissions_for};
 use crate::core::eviction::event::Mode;
 
 /// The permissions that `mode` requires. Drive mode includes those of request mode.
-pub fn rights_to(mode: Mode) -> Vec<Right> {
-    let asks = |right: &Right| {
-        let reads = ["get", "list", "watch"].contains(&right.verb);
-        right.subresource.is_empty()
-            && (right.resource == "evictionrequests" || (right.resource == "evictions" && reads))
+pub fn permissions_to_evict(mode: Mode) -> Vec<Permission> {
+    let asks = |permission: &Permission| {
+        let reads = ["get", "list", "watch"].contains(&permission.verb);
+        permission.subresource.is_empty()
+            && (permission.resource == "evictionrequests" || (permission.resource == "evictions" && reads))
     };
-    let deletes = |right: &Right| right.resource == "pods" && right.subresource == "eviction";
-    let sees = |right: &Right| right.resource == "pods" && right.subresource.is_empty();
-    let needed = |right: &Right| match mode {
-        Mode::Request => sees(right) || asks(right),
+    let deletes = |permission: &Permission| permission.resource == "pods" && permission.subresource == "eviction";
+    let sees = |permission: &Permission| permission.resource == "pods" && permission.subresource.is_empty();
+    let needed = |permission: &Permission| match mode {
+        Mode::Request => sees(permission) || asks(permission),
         // The remaining permissions only add detail to the output.
-        Mode::Drive => sees(right) || deletes(right) || right.group == "lifecycle.k8s.io",
-        Mode::Api => sees(right) || deletes(right),
+        Mode::Drive => sees(permission) || deletes(permission) || permission.group == "lifecycle.k8s.io",
+        Mode::Api => sees(permission) || deletes(permission),
     };
-    rights_for(Purpose::Evict).into_iter().filter(needed).collect()
+    permissions_for(RbacFeature::Evict).into_iter().filter(needed).collect()
 }
 
 #[cfg(test)]
@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     fn names(mode: Mode) -> Vec<String> {
-        rights_to(mode).iter().map(ToString::to_string).collect()
+        permissions_to_evict(mode).iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -35,11 +35,11 @@ mod tests {
         let request = names(Mode::Request);
         assert!(request.contains(&"create evictionrequests.lifecycle.k8s.io".to_owned()), "{request:?}");
         assert!(
-            !request.iter().any(|right| right.contains("pods/eviction") || right.contains("/status")),
+            !request.iter().any(|permission| permission.contains("pods/eviction") || permission.contains("/status")),
             "{request:?}"
         );
         let drive = names(Mode::Drive);
-        assert!(request.iter().all(|right| drive.contains(right)), "{drive:?}");
+        assert!(request.iter().all(|permission| drive.contains(permission)), "{drive:?}");
         assert!(drive.contains(&"patch evictions.lifecycle.k8s.io/status".to_owned()), "{drive:?}");
     }
 }

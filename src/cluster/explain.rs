@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use kube::client::AuthError;
 
-/// A request that got no usable response. Wrapped in [`kube::Error::Service`]; see [`call_error`].
+/// A request that got no usable response. Wrapped in [`kube::Error::Service`]; see [`request_error`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CallError {
+pub enum RequestError {
     /// No connection: the request was not sent.
     #[error("cannot reach the API server {server}: {reason}")]
     Unreachable { server: String, reason: String },
     /// A 401 or 403 right after an API server restart. The request had no effect.
     #[error("the API server {server} has just restarted and is not authorizing requests yet")]
-    Starting { server: String },
+    Restarting { server: String },
     /// The request may have been applied.
     #[error("the API server {server} did not answer {method} {path} within {}", humantime::format_duration(*after))]
     Timeout { server: String, method: String, path: String, after: Duration },
     /// The request may have been applied.
     #[error("the connection to the API server {server} broke during {method} {path}: {reason}")]
-    Lost { server: String, method: String, path: String, reason: String },
+    ConnectionLost { server: String, method: String, path: String, reason: String },
     /// An intermediary responded instead of the API server.
     #[error(
         "{server} answered {method} {path} with a web page (HTTP {status}{title}): a proxy or login page intercepted the request"
@@ -39,26 +39,26 @@ pub enum CallError {
 /// A failed API operation, for callers outside this module.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {operation}: {reason}")]
-pub struct Failure {
+pub struct OperationError {
     /// A verb and its object: `read the server version`.
     pub operation: String,
     pub reason: String,
 }
 
-impl Failure {
+impl OperationError {
     /// Formats a client error as the reason.
     pub fn new(operation: impl Into<String>, error: &kube::Error) -> Self {
         Self { operation: operation.into(), reason: explain(error) }
     }
 }
 
-impl CallError {
+impl RequestError {
     /// Whether the request may have been applied. If so, the caller must read the object before retrying.
-    pub fn may_have_acted(&self) -> bool {
+    pub fn may_have_applied(&self) -> bool {
         match self {
-            Self::Timeout { .. } | Self::Lost { .. } => true,
+            Self::Timeout { .. } | Self::ConnectionLost { .. } => true,
             Self::Unreachable { .. }
-            | Self::Starting { .. }
+            | Self::Restarting { .. }
             | Self::WebPage { .. }
             | Self::Redirect { .. }
             | Self::Credentials { .. } => false,
@@ -66,8 +66,8 @@ impl CallError {
     }
 }
 
-/// The [`CallError`] inside a client error, if any.
-pub fn call_error(error: &kube::Error) -> Option<&CallError> {
+/// The [`RequestError`] inside a client error, if any.
+pub fn request_error(error: &kube::Error) -> Option<&RequestError> {
     match error {
         kube::Error::Service(inner) => inner.downcast_ref(),
         _ => None,
@@ -77,8 +77,8 @@ pub fn call_error(error: &kube::Error) -> Option<&CallError> {
 /// Formats a client error as one line. An API error keeps the server's message.
 pub fn explain(error: &kube::Error) -> String {
     match error {
-        kube::Error::Api(status) => sentence(status),
-        kube::Error::Service(inner) => match inner.downcast_ref::<CallError>() {
+        kube::Error::Api(status) => status_message(status),
+        kube::Error::Service(inner) => match inner.downcast_ref::<RequestError>() {
             Some(known) => one_line(&known.to_string()),
             None => chain(inner.as_ref()),
         },
@@ -91,7 +91,7 @@ pub fn explain(error: &kube::Error) -> String {
     }
 }
 
-fn sentence(status: &kube::core::Status) -> String {
+fn status_message(status: &kube::core::Status) -> String {
     if status.code == 401 && (status.message.is_empty() || status.message == "Unauthorized") {
         "the API server does not accept the credentials (Unauthorized)".to_owned()
     } else if !status.message.is_empty() {
@@ -132,7 +132,7 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
 }
 
 /// Formats only the root cause. The outer layers of a connection error add nothing.
-pub(super) fn root(error: &(dyn Error + 'static)) -> String {
+pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
     let mut last = error;
     while let Some(cause) = last.source() {
         last = cause;
@@ -149,11 +149,11 @@ fn lower(text: &str) -> String {
 }
 
 /// Maximum length of server text in a message. A proxy's page can be megabytes.
-const LONGEST: usize = 400;
+const MAX_MESSAGE_LEN: usize = 400;
 
 /// Sanitizes server text for the terminal: one truncated line, without control characters.
 pub fn one_line(text: &str) -> String {
-    let mut line = String::with_capacity(text.len().min(LONGEST));
+    let mut line = String::with_capacity(text.len().min(MAX_MESSAGE_LEN));
     for word in text.split(|character: char| character.is_whitespace() || character.is_control()) {
         if word.is_empty() {
             continue;
@@ -162,8 +162,8 @@ pub fn one_line(text: &str) -> String {
             line.push(' ');
         }
         line.push_str(word);
-        if line.len() > LONGEST {
-            while line.len() > LONGEST {
+        if line.len() > MAX_MESSAGE_LEN {
+            while line.len() > MAX_MESSAGE_LEN {
                 line.pop();
             }
             line.push('…');

@@ -42,7 +42,7 @@ fn impersonate(user: &mut AuthInfo, wanted: &Impersonation) {
 }
 
 /// Rejects conflicting credentials and incomplete impersonation.
-pub fn check(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
+pub fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
     let basic = user.username.is_some() || user.password.is_some();
     let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
     let both = [
@@ -58,7 +58,7 @@ pub fn check(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
     ];
     for (has_one, one, has_other, other) in both {
         if has_one && has_other {
-            return Err(ConnectError::Both { owner: owner.to_owned(), one, other });
+            return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), one, other });
         }
     }
     let more = user.impersonate_uid.is_some()
@@ -86,7 +86,7 @@ pub fn without_credentials(user: AuthInfo) -> AuthInfo {
 /// runs only if there are no other credentials.
 ///
 /// The token file is read here, and again on each refresh, because kube would send its trailing newline.
-pub fn settle(user: &mut AuthInfo) -> Result<(), ConnectError> {
+pub fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError> {
     if let Some(path) = user.token_file.take().map(PathBuf::from) {
         match std::fs::read_to_string(&path) {
             Ok(token) if !token.trim().is_empty() => user.token = Some(token.trim().into()),
@@ -127,7 +127,7 @@ mod tests {
     #[case::groups_without_a_user(json!({"token": "t", "as-groups": ["g"]}), "the impersonation of ann names no user (--as)")]
     fn ambiguous_credentials_are_rejected(#[case] user: serde_json::Value, #[case] expected: &str) {
         let user: AuthInfo = serde_json::from_value(user).unwrap();
-        assert_eq!(check(&user, "ann").unwrap_err().to_string(), expected);
+        assert_eq!(validate_user(&user, "ann").unwrap_err().to_string(), expected);
     }
 
     #[test]

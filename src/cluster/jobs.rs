@@ -24,7 +24,7 @@ struct Status {
 }
 
 /// The default of `spec.backoffLimit`.
-const BACKOFF_LIMIT: i32 = 6;
+const DEFAULT_BACKOFF_LIMIT: i32 = 6;
 
 /// Returns `None` if the Job does not exist.
 pub async fn read(client: &Client, namespace: &str, name: &str) -> Result<Option<JobView>, ClusterError> {
@@ -39,19 +39,20 @@ fn view(job: Object<Spec, Status>) -> JobView {
     let failed = job.status.and_then(|status| status.failed).unwrap_or_default();
     let rules = spec.pod_failure_policy.map(|policy| policy.rules).unwrap_or_default();
     // The first matching rule applies.
-    let rule = rules.iter().find(|rule| is_about_evictions(rule));
+    let rule = rules.iter().find(|rule| matches_disruption(rule));
     // With a per-index limit, failures of other indexes do not count.
     let by_index = spec.backoff_limit_per_index;
-    let (bears, failed) = by_index.map_or((spec.backoff_limit.unwrap_or(BACKOFF_LIMIT), failed), |limit| (limit, 0));
+    let (bears, failed) =
+        by_index.map_or((spec.backoff_limit.unwrap_or(DEFAULT_BACKOFF_LIMIT), failed), |limit| (limit, 0));
     JobView {
-        bears: bears.into(),
+        backoff_limit: bears.into(),
         failed: failed.into(),
-        by_index: by_index.is_some(),
-        forgives: rule.is_some_and(|rule| rule.action == "Ignore"),
+        per_index: by_index.is_some(),
+        ignores_disruptions: rule.is_some_and(|rule| rule.action == "Ignore"),
     }
 }
 
 /// Every evicted pod has the condition `DisruptionTarget`.
-fn is_about_evictions(rule: &PodFailurePolicyRule) -> bool {
+fn matches_disruption(rule: &PodFailurePolicyRule) -> bool {
     rule.on_pod_conditions.iter().flatten().any(|condition| condition.type_ == "DisruptionTarget")
 }

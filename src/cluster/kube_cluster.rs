@@ -12,30 +12,32 @@ use kube::Api;
 use kube::api::{ListParams, PatchParams};
 use kube::core::Status;
 
-use super::altered::altered;
-use super::answer::Meaning;
+use super::altered::find_mutation;
+use super::answer::ApiErrorClass;
 use super::connect::Connection;
 use super::explain;
 use super::limit_ranges;
-use super::mutators::who_changes_a_resize;
-use super::nodes::Rooms;
+use super::mutators::resize_mutators;
+use super::nodes::NodeCapacityCache;
 use super::pod_watch;
 use super::pods_api::PodsApi;
 use super::preempted;
-use super::seen_pod::{Names, SeenPod};
-use super::shared_nodes::SharedNodes;
-use super::shared_pods::SharedPods;
-use super::shared_workloads::SharedWorkloads;
+use super::seen_pod::{PartialPod, StringInterner};
+use super::shared_nodes::NodeInformer;
+use super::shared_pods::PodInformer;
+use super::shared_workloads::WorkloadInformer;
 use super::translate::{pod_view, resize_patch};
-use super::watched::Watched;
+use super::watched::Reflector;
 use super::workloads;
-use super::{Cluster, ClusterError, FIELD_MANAGER, Listing, PodChange, Resized, WORKLOAD_MANAGER, WriteMode};
+use super::{
+    Cluster, ClusterError, FIELD_MANAGER, PodListing, PodWatchEvent, ResizeResponse, WORKLOAD_MANAGER, WriteMode,
+};
 use crate::core::limit_range::LimitRange;
 use crate::core::pod::{PodUid, PodView};
-use crate::core::refusal::Refusal;
+use crate::core::refusal::IneligibleReason;
 use crate::core::rollout::effect::Resize;
-use crate::core::rollout::observation::{Budget, ResizeAnswer};
-use crate::core::workload::{Rival, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::rollout::observation::{DisruptionBudget, ResizePatchResult};
+use crate::core::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 
 /// Size of the first page of a pod list. Later pages are smaller if they would exceed `PAGE_BYTES`.
 const PAGE: u32 = 500;
@@ -49,19 +51,19 @@ pub struct KubeCluster {
     pub(super) field_manager: String,
     /// The field manager for writes to workloads.
     pub workload_manager: String,
-    pub(super) names: Names,
-    pub rooms: Rooms,
+    pub(super) names: StringInterner,
+    pub capacity: NodeCapacityCache,
     /// Preemption events. Watched from first use, if the node informer is enabled.
-    preemptions: Arc<OnceLock<Watched<Event>>>,
+    preemptions: Arc<OnceLock<Reflector<Event>>>,
     /// Informers by namespace.
-    gathered: Arc<Mutex<BTreeMap<String, Arc<Gathered>>>>,
+    informers: Arc<Mutex<BTreeMap<String, Arc<NamespaceInformers>>>>,
 }
 
 /// The informers shared by the workloads of a namespace.
-struct Gathered {
-    pods: SharedPods,
+struct NamespaceInformers {
+    pods: PodInformer,
     /// Started on the first Deployment lookup.
-    workloads: OnceLock<SharedWorkloads>,
+    workloads: OnceLock<WorkloadInformer>,
 }
 
 impl KubeCluster {
@@ -73,39 +75,39 @@ impl KubeCluster {
             field_manager: field_manager.to_owned(),
             workload_manager: (if field_manager == FIELD_MANAGER { WORKLOAD_MANAGER } else { field_manager })
                 .to_owned(),
-            names: Names::default(),
-            rooms: Rooms::default(),
+            names: StringInterner::default(),
+            capacity: NodeCapacityCache::default(),
             preemptions: Arc::default(),
-            gathered: Arc::default(),
+            informers: Arc::default(),
         }
     }
 
     /// Enables shared informers for nodes and preemption events, for a fleet of this many workloads.
-    pub fn gather_around(&self, workloads: usize) {
-        self.rooms.shared.get_or_init(|| SharedNodes::new(self.read.clone(), workloads));
+    pub fn enable_node_informer(&self, workloads: usize) {
+        self.capacity.informer.get_or_init(|| NodeInformer::new(self.read.clone(), workloads));
     }
 
     /// Starts shared informers for the pods and Deployments of a namespace. Cached reads and all runs use them.
-    pub fn gather(&self, namespace: &str) {
-        let mut gathered = self.gathered.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn start_informers(&self, namespace: &str) {
+        let mut gathered = self.informers.lock().unwrap_or_else(PoisonError::into_inner);
         gathered.entry(namespace.to_owned()).or_insert_with(|| {
-            let pods = SharedPods::new(PodsApi::new(&self.watch, namespace), self.names.clone());
-            Arc::new(Gathered { pods, workloads: OnceLock::new() })
+            let pods = PodInformer::new(PodsApi::new(&self.watch, namespace), self.names.clone());
+            Arc::new(NamespaceInformers { pods, workloads: OnceLock::new() })
         });
     }
 
-    fn gathered(&self, namespace: &str) -> Option<Arc<Gathered>> {
-        self.gathered.lock().unwrap_or_else(PoisonError::into_inner).get(namespace).cloned()
+    fn informers(&self, namespace: &str) -> Option<Arc<NamespaceInformers>> {
+        self.informers.lock().unwrap_or_else(PoisonError::into_inner).get(namespace).cloned()
     }
 
-    pub(super) fn is_gathered(&self, namespace: &str) -> bool {
-        self.gathered(namespace).is_some()
+    pub(super) fn has_informers(&self, namespace: &str) -> bool {
+        self.informers(namespace).is_some()
     }
 
     /// Lists a workload's pods from the informer cache, if there is one. A run must list from the server instead,
     /// because that list is its rollback baseline.
-    pub async fn glance_at_pods(&self, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
-        if let Some(gathered) = self.gathered(&workload.reference.namespace)
+    pub async fn cached_pods(&self, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
+        if let Some(gathered) = self.informers(&workload.reference.namespace)
             && let Some(pods) = gathered.pods.pods(&workload.selector).await
         {
             return Ok(pods);
@@ -119,13 +121,13 @@ impl KubeCluster {
     }
 
     /// A `VerticalPodAutoscaler` as JSON text.
-    pub async fn autoscaler(&self, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
-        workloads::autoscaler(&self.read, namespace, name).await
+    pub async fn vpa(&self, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
+        workloads::read_vpa(&self.read, namespace, name).await
     }
 
     /// The workloads of a namespace that match a label selector.
-    pub async fn labelled(&self, namespace: &str, selector: &str) -> Result<Vec<WorkloadRef>, ClusterError> {
-        workloads::labelled(&self.read, namespace, selector).await
+    pub async fn list_workloads(&self, namespace: &str, selector: &str) -> Result<Vec<WorkloadRef>, ClusterError> {
+        workloads::list_by_selector(&self.read, namespace, selector).await
     }
 
     /// The combined container `LimitRange` of a namespace.
@@ -139,11 +141,11 @@ impl Cluster for KubeCluster {
         workloads::read(&self.read, reference).await
     }
 
-    async fn glance(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+    async fn get_cached(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         if reference.kind == WorkloadKind::Deployment
-            && let Some(gathered) = self.gathered(&reference.namespace)
+            && let Some(gathered) = self.informers(&reference.namespace)
         {
-            let shared = gathered.workloads.get_or_init(|| SharedWorkloads::new(&self.watch, &reference.namespace));
+            let shared = gathered.workloads.get_or_init(|| WorkloadInformer::new(&self.watch, &reference.namespace));
             if let Some(found) = shared.deployment(&reference.name).await {
                 return Ok(Some(found));
             }
@@ -151,20 +153,20 @@ impl Cluster for KubeCluster {
         self.workload(reference).await
     }
 
-    async fn rivals(&self, reference: &WorkloadRef) -> Vec<Rival> {
-        workloads::rivals(&self.read, reference).await
+    async fn conflicting_controllers(&self, reference: &WorkloadRef) -> Vec<ConflictingController> {
+        workloads::conflicting_controllers(&self.read, reference).await
     }
 
-    async fn pods(&self, workload: &WorkloadView) -> Result<Listing, ClusterError> {
+    async fn pods(&self, workload: &WorkloadView) -> Result<PodListing, ClusterError> {
         let api = PodsApi::new(&self.read, &workload.reference.namespace);
         list_pods(&api, &workload.selector, &self.names, pod_view).await
     }
 
-    fn watch(&self, workload: &WorkloadView, from: Option<Listing>) -> BoxStream<'static, PodChange> {
+    fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, PodWatchEvent> {
         let (namespace, selector) = (&workload.reference.namespace, &workload.selector);
         // A caller that passes no list wants a fresh one, so the cache is bypassed.
         if let Some(listing) = &from
-            && let Some(gathered) = self.gathered(namespace)
+            && let Some(gathered) = self.informers(namespace)
             && let Some(changes) = gathered.pods.watch(selector, &listing.pods)
         {
             return changes;
@@ -179,7 +181,7 @@ impl Cluster for KubeCluster {
         Ok(pod.as_ref().and_then(|pod| pod_view(pod, &self.names)))
     }
 
-    async fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> Resized {
+    async fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> ResizeResponse {
         let api = PodsApi::new(&self.write, namespace);
         let params = PatchParams {
             dry_run: mode == WriteMode::DryRun,
@@ -189,22 +191,22 @@ impl Cluster for KubeCluster {
         match api.resize(&resize.name, &params, resize_patch(resize)).await {
             Ok(pod) => {
                 let pod = pod_view(&pod, &self.names);
-                let answer = match pod.as_ref().and_then(|pod| altered(pod, resize)) {
+                let answer = match pod.as_ref().and_then(|pod| find_mutation(pod, resize)) {
                     Some(found) => {
                         let range = limit_ranges::read(&self.read, namespace).await.unwrap_or_default();
                         let mutator = if found.is_default_of(&range) {
                             "a LimitRange".to_owned()
                         } else {
-                            who_changes_a_resize(&self.read).await
+                            resize_mutators(&self.read).await
                         };
-                        ResizeAnswer::Altered { message: found.told(mode, &mutator) }
+                        ResizePatchResult::Mutated { message: found.message(mode, &mutator) }
                     }
-                    None => ResizeAnswer::Accepted,
+                    None => ResizePatchResult::Accepted,
                 };
-                Resized { answer, pod }
+                ResizeResponse { answer, pod }
             }
-            Err(kube::Error::Api(status)) => Resized { answer: refusal(&status, mode), pod: None },
-            Err(error) => Resized { answer: lost(&error), pod: None },
+            Err(kube::Error::Api(status)) => ResizeResponse { answer: classify_rejection(&status, mode), pod: None },
+            Err(error) => ResizeResponse { answer: classify_request_error(&error), pod: None },
         }
     }
 
@@ -214,16 +216,17 @@ impl Cluster for KubeCluster {
         by: &[PodUid],
         since: Timestamp,
     ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
-        let watched = self.rooms.shared.get().map(|_| self.preemptions.get_or_init(|| preempted::watch(&self.watch)));
+        let watched =
+            self.capacity.informer.get().map(|_| self.preemptions.get_or_init(|| preempted::watch(&self.watch)));
         preempted::preempted(&self.read, watched, namespace, by, since).await
     }
 
-    async fn budget(&self, workload: &WorkloadView) -> Result<Budget, ClusterError> {
+    async fn budget(&self, workload: &WorkloadView) -> Result<DisruptionBudget, ClusterError> {
         let api = Api::<PodDisruptionBudget>::namespaced(self.read.clone(), &workload.reference.namespace);
         let budgets = match api.list(&ListParams::default()).await {
             Ok(budgets) => budgets,
             Err(kube::Error::Api(status)) if status.is_forbidden() => {
-                return Ok(Budget::Unreadable { message: explain::one_line(&status.message) });
+                return Ok(DisruptionBudget::Unreadable { message: explain::one_line(&status.message) });
             }
             Err(error) => return Err(ClusterError::of("cannot list PodDisruptionBudgets", &error)),
         };
@@ -236,27 +239,28 @@ impl Cluster for KubeCluster {
             let status = budget.status.unwrap_or_default();
             let mut messages = status.conditions.into_iter().flatten().map(|condition| condition.message);
             if let Some(message) = messages.find(|words| words.ends_with("does not implement the scale subresource")) {
-                return (0, Budget::Hopeless { name, message });
+                return (0, DisruptionBudget::NeverAllows { name, message });
             }
             // A budget whose controller has not spoken yet allows nothing.
             let allowed = usize::try_from(status.disruptions_allowed.unwrap_or_default()).unwrap_or_default();
-            (allowed, Budget::Limited { name, allowed })
+            (allowed, DisruptionBudget::Limited { name, allowed })
         });
-        let tightest = budgets.min_by_key(|(allowed, budget)| (*allowed, !matches!(budget, Budget::Hopeless { .. })));
-        Ok(tightest.map_or(Budget::Unlimited, |(_, budget)| budget))
+        let tightest =
+            budgets.min_by_key(|(allowed, budget)| (*allowed, !matches!(budget, DisruptionBudget::NeverAllows { .. })));
+        Ok(tightest.map_or(DisruptionBudget::Unlimited, |(_, budget)| budget))
     }
 }
 
 /// Projects a pod to the fields that the caller keeps.
-pub(super) type View<P> = fn(&SeenPod, &Names) -> Option<P>;
+pub(super) type PodProjection<P> = fn(&PartialPod, &StringInterner) -> Option<P>;
 
 /// Lists pods in pages and returns the `resourceVersion` to watch from. Each page is decoded while the next is fetched.
 pub(super) async fn list_pods<P: Send + 'static>(
     api: &PodsApi,
     selector: &str,
-    names: &Names,
-    view: View<P>,
-) -> Result<Listing<P>, ClusterError> {
+    names: &StringInterner,
+    view: PodProjection<P>,
+) -> Result<PodListing<P>, ClusterError> {
     let first = ListParams::default().labels(selector).limit(PAGE);
     let failed = |error: kube::Error| ClusterError::of("cannot list pods", &error);
     let mut pods = Vec::new();
@@ -269,7 +273,7 @@ pub(super) async fn list_pods<P: Send + 'static>(
         let read = move || Ok(page.pods()?.iter().filter_map(|pod| view(pod, &names)).collect::<Vec<_>>());
         let Some(token) = head.next.filter(|token| !token.is_empty()) else {
             pods.extend(read().map_err(failed)?);
-            return Ok(Listing { pods, version: head.resource_version.unwrap_or_default() });
+            return Ok(PodListing { pods, version: head.resource_version.unwrap_or_default() });
         };
         let next = later.clone().continue_token(&token);
         let (next, read) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(read));
@@ -279,36 +283,40 @@ pub(super) async fn list_pods<P: Send + 'static>(
 }
 
 /// Classifies a rejected resize (docs/resize.md, "API server responses").
-fn refusal(status: &Status, mode: WriteMode) -> ResizeAnswer {
+fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
     let message = explain::one_line(&status.message);
     let causes = status.details.iter().flat_map(|details| &details.causes);
     if causes.into_iter().any(|cause| cause.reason == "NodeCapacity") {
-        return ResizeAnswer::NodeCapacity { message };
+        return ResizePatchResult::NodeCapacity { message };
     }
-    match Meaning::of(status) {
-        Meaning::NoRight => ResizeAnswer::Forbidden { message },
-        Meaning::Denied if Refusal::of_admission(&message).is_namespace_limit() => {
-            ResizeAnswer::NamespaceLimit { message }
+    match ApiErrorClass::of(status) {
+        ApiErrorClass::Unauthorized => ResizePatchResult::Forbidden { message },
+        ApiErrorClass::Denied if IneligibleReason::from_admission_message(&message).is_namespace_limit() => {
+            ResizePatchResult::NamespaceLimit { message }
         }
-        Meaning::Gone | Meaning::NamespaceEnds => ResizeAnswer::Gone,
-        Meaning::Invalid if message.contains("metadata.uid") => ResizeAnswer::Gone,
-        Meaning::Denied | Meaning::Invalid | Meaning::TooLarge => ResizeAnswer::Refused { message },
+        ApiErrorClass::NotFound | ApiErrorClass::NamespaceTerminating => ResizePatchResult::Gone,
+        ApiErrorClass::Invalid if message.contains("metadata.uid") => ResizePatchResult::Gone,
+        ApiErrorClass::Denied | ApiErrorClass::Invalid | ApiErrorClass::TooLarge => {
+            ResizePatchResult::Refused { message }
+        }
         // Every patch needs the webhook: preflight fails without it, while a run in progress waits.
-        Meaning::WebhookSilent if mode == WriteMode::DryRun => ResizeAnswer::Refused { message },
+        ApiErrorClass::WebhookUnavailable if mode == WriteMode::DryRun => ResizePatchResult::Refused { message },
         // The engine reads the pod before it retries.
-        Meaning::Lost => ResizeAnswer::Lost { message },
-        Meaning::Busy if status.code == 429 => {
+        ApiErrorClass::UnknownOutcome => ResizePatchResult::Lost { message },
+        ApiErrorClass::Retryable if status.code == 429 => {
             let seconds = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);
-            ResizeAnswer::TooMany { message, wait: Duration::from_secs(seconds.max(1).into()) }
+            ResizePatchResult::Throttled { message, wait: Duration::from_secs(seconds.max(1).into()) }
         }
-        Meaning::WebhookSilent | Meaning::Conflict | Meaning::Busy => ResizeAnswer::Busy { message },
+        ApiErrorClass::WebhookUnavailable | ApiErrorClass::Conflict | ApiErrorClass::Retryable => {
+            ResizePatchResult::Retryable { message }
+        }
     }
 }
 
-fn lost(error: &kube::Error) -> ResizeAnswer {
+fn classify_request_error(error: &kube::Error) -> ResizePatchResult {
     let message = explain::explain(error);
-    match explain::call_error(error) {
-        Some(call) if !call.may_have_acted() => ResizeAnswer::Busy { message },
-        _ => ResizeAnswer::Lost { message },
+    match explain::request_error(error) {
+        Some(call) if !call.may_have_applied() => ResizePatchResult::Retryable { message },
+        _ => ResizePatchResult::Lost { message },
     }
 }

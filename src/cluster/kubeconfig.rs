@@ -8,15 +8,15 @@ use kube::config::{AuthInfo, Cluster};
 use serde::Deserialize;
 
 use super::connect::{ConnectError, ConnectOptions};
-use super::entries::{Entries, Named};
+use super::entries::{KubeconfigEntries, NamedEntry};
 use super::environment::Environment;
 
 /// The merged kubeconfig files.
 #[derive(Debug, Default)]
-pub struct Loaded {
-    pub contexts: Entries,
-    pub clusters: Entries,
-    pub users: Entries,
+pub struct MergedKubeconfig {
+    pub contexts: KubeconfigEntries,
+    pub clusters: KubeconfigEntries,
+    pub users: KubeconfigEntries,
     current_context: Option<String>,
     /// The files that were read, in order.
     pub files: Vec<PathBuf>,
@@ -24,7 +24,7 @@ pub struct Loaded {
 
 /// The context, cluster and user selected by the kubeconfig and the flags.
 #[derive(Debug)]
-pub struct Chosen {
+pub struct SelectedContext {
     pub context: Option<String>,
     pub cluster_name: Option<String>,
     pub cluster: Cluster,
@@ -37,8 +37,8 @@ pub struct Chosen {
 /// Reads `--kubeconfig`, else the files of `$KUBECONFIG` that exist, else `~/.kube/config` if it exists.
 ///
 /// Fails if the `--kubeconfig` file is missing, or if any file is unreadable or invalid.
-pub fn load(options: &ConnectOptions, environment: &Environment) -> Result<Loaded, ConnectError> {
-    let mut loaded = Loaded::default();
+pub fn load(options: &ConnectOptions, environment: &Environment) -> Result<MergedKubeconfig, ConnectError> {
+    let mut loaded = MergedKubeconfig::default();
     if let Some(path) = &options.kubeconfig {
         loaded.add(path)?;
         return Ok(loaded);
@@ -59,12 +59,12 @@ pub fn load(options: &ConnectOptions, environment: &Environment) -> Result<Loade
 #[serde(rename_all = "kebab-case")]
 struct Document {
     current_context: Option<String>,
-    contexts: Option<Vec<Named>>,
-    clusters: Option<Vec<Named>>,
-    users: Option<Vec<Named>>,
+    contexts: Option<Vec<NamedEntry>>,
+    clusters: Option<Vec<NamedEntry>>,
+    users: Option<Vec<NamedEntry>>,
 }
 
-impl Loaded {
+impl MergedKubeconfig {
     /// The first file to set a value or define a name wins. Entries are not merged, and empty values are ignored.
     fn add(&mut self, path: &Path) -> Result<(), ConnectError> {
         for document in read(path)? {
@@ -89,7 +89,7 @@ struct Context {
 
 /// Selects the context, cluster and user. Entries must exist, except that `--server` makes the context's cluster
 /// optional, and a plain HTTP server makes its user optional.
-pub fn choose(loaded: &Loaded, options: &ConnectOptions) -> Result<Chosen, ConnectError> {
+pub fn choose(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
     let context_name = options.context.clone().or_else(|| loaded.current_context.clone());
     let context: Context = match &context_name {
         Some(name) => loaded.contexts.find("context", name, true)?,
@@ -101,21 +101,21 @@ pub fn choose(loaded: &Loaded, options: &ConnectOptions) -> Result<Chosen, Conne
         None if options.server.is_some() => Cluster::default(),
         None => return Err(no_cluster(loaded, context_name)),
     };
-    let secure = options.server.as_ref().or(cluster.server.as_ref()).is_some_and(|server| speaks_tls(server));
+    let secure = options.server.as_ref().or(cluster.server.as_ref()).is_some_and(|server| uses_tls(server));
     let user_name = options.user.clone().or(context.user);
     let user: AuthInfo = match &user_name {
         Some(name) => loaded.users.find("user", name, options.user.is_some() || secure)?,
         None => AuthInfo::default(),
     };
-    Ok(Chosen { context: context_name, cluster_name, cluster, user_name, user, namespace: context.namespace })
+    Ok(SelectedContext { context: context_name, cluster_name, cluster, user_name, user, namespace: context.namespace })
 }
 
 /// Whether the address uses TLS. As in client-go, no scheme means plain HTTP.
-fn speaks_tls(server: &str) -> bool {
+fn uses_tls(server: &str) -> bool {
     server.trim_start().split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
 }
 
-fn no_cluster(loaded: &Loaded, context: Option<String>) -> ConnectError {
+fn no_cluster(loaded: &MergedKubeconfig, context: Option<String>) -> ConnectError {
     if let Some(context) = context {
         return ConnectError::BadData {
             what: "cluster",
@@ -127,7 +127,7 @@ fn no_cluster(loaded: &Loaded, context: Option<String>) -> ConnectError {
         return ConnectError::NoKubeconfig;
     }
     let files = loaded.files.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
-    ConnectError::NoCurrentContext { files, known: loaded.contexts.known("") }
+    ConnectError::NoCurrentContext { files, known: loaded.contexts.known_names("") }
 }
 
 /// Reads the YAML documents of a file, usually one.
@@ -240,7 +240,7 @@ users:
         assert_eq!(chosen.user_name.as_deref(), Some("bob"));
     }
 
-    fn chosen(contents: &[&str], options: &ConnectOptions) -> Result<Chosen, ConnectError> {
+    fn chosen(contents: &[&str], options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
         let dir = tempfile::tempdir().unwrap();
         let put = |(i, content): (usize, &&str)| {
             let path = dir.path().join(i.to_string());

@@ -5,12 +5,12 @@ use std::future::Future;
 
 use futures::stream::BoxStream;
 
-use super::answer::Meaning;
+use super::answer::ApiErrorClass;
 use super::{ClusterError, WriteMode};
 use crate::core::eviction::event::BudgetView;
-use crate::core::eviction::evictor::EvictAnswer;
+use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
-use crate::core::eviction::write::{Report, Write};
+use crate::core::eviction::write::{ResponderReport, Write};
 use crate::core::workload::WorkloadRef;
 
 /// The API calls that eviction needs. A rejected write is returned as a value and never retried here.
@@ -19,39 +19,46 @@ pub trait Lifecycle {
     fn is_served(&self) -> impl Future<Output = Result<bool, ClusterError>> + Send;
 
     /// Performs one write with its role's field manager. `Write::Evict` calls [`Self::evict`].
-    fn write(&self, namespace: &str, write: &Write) -> impl Future<Output = Written> + Send;
+    fn write(&self, namespace: &str, write: &Write) -> impl Future<Output = LifecycleWriteResult> + Send;
 
     /// Applies a responder's status entry with its own field manager.
     fn report(
         &self,
         namespace: &str,
-        eviction: &crate::core::eviction::write::Handle,
-        report: &Report,
+        eviction: &crate::core::eviction::write::EvictionObjectRef,
+        report: &ResponderReport,
         field_manager: &str,
-    ) -> impl Future<Output = Written> + Send;
+    ) -> impl Future<Output = LifecycleWriteResult> + Send;
 
     /// Calls the eviction subresource with a UID precondition.
-    fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> impl Future<Output = EvictAnswer> + Send;
+    fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> impl Future<Output = EvictResponse> + Send;
 
     /// Lists the selected pods.
     fn targets(
         &self,
         namespace: &str,
-        selection: &Selection,
+        selection: &TargetPodFilter,
     ) -> impl Future<Output = Result<Vec<TargetPod>, ClusterError>> + Send;
 
     /// Watches the selected pods, starting with a full list. The stream never ends.
-    fn watch_targets(&self, namespace: &str, selection: &Selection) -> BoxStream<'static, Change<TargetPod>>;
+    fn watch_targets(
+        &self,
+        namespace: &str,
+        selection: &TargetPodFilter,
+    ) -> BoxStream<'static, LifecycleWatchEvent<TargetPod>>;
 
-    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, Change<RequestView>>;
+    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<RequestView>>;
 
-    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, Change<EvictionView>>;
+    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<EvictionView>>;
 
     /// Lists the namespace's `EvictionRequest`s.
     fn requests(&self, namespace: &str) -> impl Future<Output = Result<Vec<RequestView>, ClusterError>> + Send;
 
     /// A workload's desired replicas; `None` if it does not exist.
-    fn wanted(&self, workload: &WorkloadRef) -> impl Future<Output = Result<Option<usize>, ClusterError>> + Send;
+    fn desired_replicas(
+        &self,
+        workload: &WorkloadRef,
+    ) -> impl Future<Output = Result<Option<usize>, ClusterError>> + Send;
 
     /// The PDBs that select a pod with these labels.
     fn budgets(
@@ -63,7 +70,7 @@ pub trait Lifecycle {
 
 /// A pod filter within a namespace.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Selection {
+pub struct TargetPodFilter {
     /// A label selector; empty for all.
     pub labels: String,
     /// Restricts the selection to this pod name.
@@ -72,14 +79,14 @@ pub struct Selection {
 
 /// A watch event.
 #[derive(Clone, Debug)]
-pub enum Change<T> {
+pub enum LifecycleWatchEvent<T> {
     /// A full list that replaces the previous state.
     Listed(Vec<T>),
-    Seen(T),
+    Applied(T),
     /// The UID of a deleted object.
     Deleted(Box<str>),
     /// The API server is unreachable or rejects the watch, which keeps retrying.
-    Blind {
+    Disconnected {
         reason: String,
         is_forbidden: bool,
     },
@@ -87,7 +94,7 @@ pub enum Change<T> {
 
 /// The response to a write.
 #[derive(Debug)]
-pub enum Written {
+pub enum LifecycleWriteResult {
     Request(RequestView),
     Eviction(EvictionView),
     /// The object was deleted or not found.
@@ -97,18 +104,18 @@ pub enum Written {
         message: String,
     },
     /// A field manager conflict.
-    Taken {
+    FieldConflict {
         message: String,
     },
     /// A permanent rejection by RBAC, admission or validation.
     Refused {
         message: String,
-        meaning: Meaning,
+        meaning: ApiErrorClass,
     },
     /// The outcome is unknown, or the API server is busy.
-    Lost {
+    Unknown {
         message: String,
     },
     /// The response to `Write::Evict`.
-    Evicted(EvictAnswer),
+    Evicted(EvictResponse),
 }

@@ -15,18 +15,18 @@ use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::answer::Meaning;
-use super::budgets::Budgets;
+use super::answer::ApiErrorClass;
+use super::budgets::PdbList;
 use super::connect::Connection;
-use super::lifecycle::{Change, Lifecycle, Selection, Written};
+use super::lifecycle::{Lifecycle, LifecycleWatchEvent, LifecycleWriteResult, TargetPodFilter};
 use super::lifecycle_views as views;
 use super::pod_watch::WATCH_BACKOFF;
 use super::{ClusterError, WriteMode, evicted_pod, explain, workloads};
 use crate::core::eviction::case::{CONTROLLER_MANAGER, EVICTOR_MANAGER};
 use crate::core::eviction::event::BudgetView;
-use crate::core::eviction::evictor::EvictAnswer;
+use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
-use crate::core::eviction::write::{Handle, Report, Write};
+use crate::core::eviction::write::{EvictionObjectRef, ResponderReport, Write};
 use crate::core::workload::WorkloadRef;
 
 /// The kube-backed [`Lifecycle`] client.
@@ -53,7 +53,7 @@ impl KubeLifecycle {
         Api::namespaced(self.write.clone(), namespace)
     }
 
-    fn wishes(&self, namespace: &str) -> Api<EvictionRequest> {
+    fn eviction_requests(&self, namespace: &str) -> Api<EvictionRequest> {
         Api::namespaced(self.write.clone(), namespace)
     }
 }
@@ -68,63 +68,75 @@ impl Lifecycle for KubeLifecycle {
         }
     }
 
-    async fn write(&self, namespace: &str, write: &Write) -> Written {
-        let by_controller = |handle: &Handle| apply(CONTROLLER_MANAGER, handle.version.is_some());
+    async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
+        let by_controller = |handle: &EvictionObjectRef| apply(CONTROLLER_MANAGER, handle.version.is_some());
         match write {
-            Write::Request(new) => {
+            Write::CreateRequest(new) => {
                 let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
                 let request =
                     serde_json::from_value(views::request_json(new)).expect("the JSON is a valid EvictionRequest");
-                made(requested(self.wishes(namespace).create(&params, &request).await))
+                create_result(request_result(self.eviction_requests(namespace).create(&params, &request).await))
             }
-            Write::Intend { request, intent } => {
+            Write::SetIntent { request, intent } => {
                 let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
                 let patch = Patch::Merge(views::intent_json(request, *intent));
-                requested(self.wishes(namespace).patch(&request.name, &params, &patch).await)
+                request_result(self.eviction_requests(namespace).patch(&request.name, &params, &patch).await)
             }
-            Write::Forget { request } => {
+            Write::DeleteRequest { request } => {
                 let preconditions = Preconditions { uid: Some(request.uid.to_string()), resource_version: None };
                 let params = DeleteParams::background().preconditions(preconditions);
-                match self.wishes(namespace).delete(&request.name, &params).await {
+                match self.eviction_requests(namespace).delete(&request.name, &params).await {
                     // A finalizer may delay the deletion, but the request already counts as withdrawn.
-                    Ok(_) => Written::Gone,
+                    Ok(_) => LifecycleWriteResult::Gone,
                     // A conflict means that another request has the name now.
-                    Err(error) => match refusal(&error) {
-                        Written::Stale { .. } => Written::Gone,
+                    Err(error) => match error_result(&error) {
+                        LifecycleWriteResult::Stale { .. } => LifecycleWriteResult::Gone,
                         refused => refused,
                     },
                 }
             }
-            Write::Create(frame) => {
-                let patch = Patch::Apply(views::frame_json(frame, None));
-                made(changed(
-                    self.evictions(namespace).patch(&frame.name, &apply(CONTROLLER_MANAGER, true), &patch).await,
+            Write::CreateEviction(metadata) => {
+                let patch = Patch::Apply(views::metadata_json(metadata, None));
+                create_result(eviction_result(
+                    self.evictions(namespace).patch(&metadata.name, &apply(CONTROLLER_MANAGER, true), &patch).await,
                 ))
             }
-            Write::Refresh { eviction, frame } => {
-                let patch = Patch::Apply(views::frame_json(frame, Some(views::guard(eviction))));
-                changed(self.evictions(namespace).patch(&frame.name, &by_controller(eviction), &patch).await)
+            Write::UpdateMetadata { eviction, metadata } => {
+                let patch = Patch::Apply(views::metadata_json(metadata, Some(views::preconditions(eviction))));
+                eviction_result(self.evictions(namespace).patch(&metadata.name, &by_controller(eviction), &patch).await)
             }
-            Write::Progress { eviction, progress } => {
-                let patch = Patch::Apply(views::progress_json(eviction, progress));
-                changed(self.evictions(namespace).patch_status(&eviction.name, &by_controller(eviction), &patch).await)
+            Write::UpdateStatus { eviction, progress } => {
+                let patch = Patch::Apply(views::status_json(eviction, progress));
+                eviction_result(
+                    self.evictions(namespace).patch_status(&eviction.name, &by_controller(eviction), &patch).await,
+                )
             }
-            Write::Answer { request, observed_generation, conditions } => {
-                let patch = Patch::Apply(views::answer_json(request, *observed_generation, conditions));
-                requested(self.wishes(namespace).patch_status(&request.name, &by_controller(request), &patch).await)
+            Write::UpdateRequestStatus { request, observed_generation, conditions } => {
+                let patch = Patch::Apply(views::request_status_json(request, *observed_generation, conditions));
+                request_result(
+                    self.eviction_requests(namespace)
+                        .patch_status(&request.name, &by_controller(request), &patch)
+                        .await,
+                )
             }
-            Write::Evict(target) => Written::Evicted(self.evict(namespace, target, WriteMode::Real).await),
+            Write::Evict(target) => LifecycleWriteResult::Evicted(self.evict(namespace, target, WriteMode::Real).await),
             Write::Report { eviction, report } => self.report(namespace, eviction, report, EVICTOR_MANAGER).await,
         }
     }
 
-    async fn report(&self, namespace: &str, eviction: &Handle, report: &Report, field_manager: &str) -> Written {
+    async fn report(
+        &self,
+        namespace: &str,
+        eviction: &EvictionObjectRef,
+        report: &ResponderReport,
+        field_manager: &str,
+    ) -> LifecycleWriteResult {
         let patch = Patch::Apply(views::report_json(eviction, report));
         let params = apply(field_manager, eviction.version.is_some());
-        changed(self.evictions(namespace).patch_status(&eviction.name, &params, &patch).await)
+        eviction_result(self.evictions(namespace).patch_status(&eviction.name, &params, &patch).await)
     }
 
-    async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictAnswer {
+    async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
         // kube's `evict` serializes `delete_options`, which the API server ignores, losing the precondition and dry
         // run.
         let mut options = json!({"preconditions": {"uid": &*target.uid.0}});
@@ -139,13 +151,13 @@ impl Lifecycle for KubeLifecycle {
         let request = http::Request::post(path).header(http::header::CONTENT_TYPE, "application/json");
         let request = request.body(body.to_string().into_bytes()).expect("object names are valid path segments");
         match self.write.request::<Value>(request).await {
-            Ok(_) => EvictAnswer::Accepted,
+            Ok(_) => EvictResponse::Accepted,
             Err(kube::Error::Api(status)) => evict_refusal(&status),
-            Err(error) => EvictAnswer::Refused { message: explain::explain(&error), retry_after: None },
+            Err(error) => EvictResponse::Refused { message: explain::explain(&error), retry_after: None },
         }
     }
 
-    async fn targets(&self, namespace: &str, selection: &Selection) -> Result<Vec<TargetPod>, ClusterError> {
+    async fn targets(&self, namespace: &str, selection: &TargetPodFilter) -> Result<Vec<TargetPod>, ClusterError> {
         let mut params = ListParams::default().limit(500).labels(&selection.labels);
         if let Some(name) = &selection.name {
             params = params.fields(&format!("metadata.name={name}"));
@@ -153,7 +165,11 @@ impl Lifecycle for KubeLifecycle {
         list(&evicted_pod::api(&self.read, namespace), params, "pods", views::target_pod).await
     }
 
-    fn watch_targets(&self, namespace: &str, selection: &Selection) -> BoxStream<'static, Change<TargetPod>> {
+    fn watch_targets(
+        &self,
+        namespace: &str,
+        selection: &TargetPodFilter,
+    ) -> BoxStream<'static, LifecycleWatchEvent<TargetPod>> {
         let mut config = watcher::Config::default().labels(&selection.labels);
         if let Some(name) = &selection.name {
             config = config.fields(&format!("metadata.name={name}"));
@@ -161,12 +177,12 @@ impl Lifecycle for KubeLifecycle {
         changes(evicted_pod::api(&self.watch, namespace), config, views::target_pod)
     }
 
-    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, Change<RequestView>> {
+    fn watch_requests(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<RequestView>> {
         let api = Api::<EvictionRequest>::namespaced(self.watch.clone(), namespace);
         changes(api, watcher::Config::default(), views::request_view)
     }
 
-    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, Change<EvictionView>> {
+    fn watch_evictions(&self, namespace: &str) -> BoxStream<'static, LifecycleWatchEvent<EvictionView>> {
         let api = Api::<Eviction>::namespaced(self.watch.clone(), namespace);
         changes(api, watcher::Config::default(), views::eviction_view)
     }
@@ -176,7 +192,7 @@ impl Lifecycle for KubeLifecycle {
         list(&api, ListParams::default().limit(500), "evictionrequests", views::request_view).await
     }
 
-    async fn wanted(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
+    async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
         let workload = workloads::read(&self.read, workload).await?;
         Ok(workload.map(|workload| usize::try_from(workload.replicas).unwrap_or(usize::MAX)))
     }
@@ -186,7 +202,7 @@ impl Lifecycle for KubeLifecycle {
         namespace: &str,
         labels: &BTreeMap<String, String>,
     ) -> Result<Vec<BudgetView>, ClusterError> {
-        Budgets::list(&self.read, namespace).await.map(|budgets| budgets.covering(labels))
+        PdbList::list(&self.read, namespace).await.map(|budgets| budgets.covering(labels))
     }
 }
 
@@ -219,7 +235,7 @@ pub(super) fn changes<K, V>(
     api: Api<K>,
     config: watcher::Config,
     view: impl Fn(&K) -> Option<V> + Send + 'static,
-) -> BoxStream<'static, Change<V>>
+) -> BoxStream<'static, LifecycleWatchEvent<V>>
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
     V: Send + 'static,
@@ -234,20 +250,20 @@ where
             listed.extend(view(&object));
             None
         }
-        Ok(watcher::Event::InitDone) => Some(Change::Listed(std::mem::take(&mut listed))),
-        Ok(watcher::Event::Apply(object)) => view(&object).map(Change::Seen),
-        Ok(watcher::Event::Delete(object)) => Some(Change::Deleted(object.meta().uid.clone()?.into())),
-        Err(error) => Some(blind(&error)),
+        Ok(watcher::Event::InitDone) => Some(LifecycleWatchEvent::Listed(std::mem::take(&mut listed))),
+        Ok(watcher::Event::Apply(object)) => view(&object).map(LifecycleWatchEvent::Applied),
+        Ok(watcher::Event::Delete(object)) => Some(LifecycleWatchEvent::Deleted(object.meta().uid.clone()?.into())),
+        Err(error) => Some(disconnected(&error)),
     };
-    let stream = watcher(api, config).backoff(Pauses::default()).map(change);
+    let stream = watcher(api, config).backoff(LifecycleWatchBackoff::default()).map(change);
     stream.filter_map(|change| async move { change }).boxed()
 }
 
 /// [`WATCH_BACKOFF`] in the form that kube takes.
 #[derive(Default)]
-struct Pauses(u32);
+struct LifecycleWatchBackoff(u32);
 
-impl Iterator for Pauses {
+impl Iterator for LifecycleWatchBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
@@ -257,78 +273,87 @@ impl Iterator for Pauses {
     }
 }
 
-impl Backoff for Pauses {
+impl Backoff for LifecycleWatchBackoff {
     fn reset(&mut self) {
         self.0 = 0;
     }
 }
 
-fn blind<T>(error: &watcher::Error) -> Change<T> {
+fn disconnected<T>(error: &watcher::Error) -> LifecycleWatchEvent<T> {
     match error {
         watcher::Error::InitialListFailed(error)
         | watcher::Error::WatchStartFailed(error)
         | watcher::Error::WatchFailed(error) => {
             let is_forbidden = matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.code == 401);
-            Change::Blind { reason: explain::explain(error), is_forbidden }
+            LifecycleWatchEvent::Disconnected { reason: explain::explain(error), is_forbidden }
         }
         watcher::Error::WatchError(status) => {
-            Change::Blind { reason: explain::one_line(&status.message), is_forbidden: false }
+            LifecycleWatchEvent::Disconnected { reason: explain::one_line(&status.message), is_forbidden: false }
         }
-        watcher::Error::NoResourceVersion => {
-            Change::Blind { reason: "the list response has no resourceVersion".to_owned(), is_forbidden: false }
+        watcher::Error::NoResourceVersion => LifecycleWatchEvent::Disconnected {
+            reason: "the list response has no resourceVersion".to_owned(),
+            is_forbidden: false,
+        },
+    }
+}
+
+fn request_result(answer: kube::Result<EvictionRequest>) -> LifecycleWriteResult {
+    match answer {
+        Ok(request) => views::request_view(&request).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Request),
+        Err(error) => error_result(&error),
+    }
+}
+
+fn eviction_result(answer: kube::Result<Eviction>) -> LifecycleWriteResult {
+    match answer {
+        Ok(eviction) => {
+            views::eviction_view(&eviction).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Eviction)
         }
+        Err(error) => error_result(&error),
     }
 }
 
-fn requested(answer: kube::Result<EvictionRequest>) -> Written {
-    match answer {
-        Ok(request) => views::request_view(&request).map_or(Written::Gone, Written::Request),
-        Err(error) => refusal(&error),
-    }
-}
-
-fn changed(answer: kube::Result<Eviction>) -> Written {
-    match answer {
-        Ok(eviction) => views::eviction_view(&eviction).map_or(Written::Gone, Written::Eviction),
-        Err(error) => refusal(&error),
-    }
-}
-
-fn refusal(error: &kube::Error) -> Written {
+fn error_result(error: &kube::Error) -> LifecycleWriteResult {
     let message = explain::explain(error);
-    let kube::Error::Api(status) = error else { return Written::Lost { message } };
+    let kube::Error::Api(status) = error else { return LifecycleWriteResult::Unknown { message } };
     let causes = status.details.iter().flat_map(|details| &details.causes);
-    match Meaning::of(status) {
-        Meaning::Gone => Written::Gone,
-        Meaning::Conflict if causes.into_iter().any(|cause| cause.reason == "FieldManagerConflict") => {
-            Written::Taken { message }
+    match ApiErrorClass::of(status) {
+        ApiErrorClass::NotFound => LifecycleWriteResult::Gone,
+        ApiErrorClass::Conflict if causes.into_iter().any(|cause| cause.reason == "FieldManagerConflict") => {
+            LifecycleWriteResult::FieldConflict { message }
         }
-        Meaning::Conflict => Written::Stale { message },
-        meaning @ (Meaning::NoRight | Meaning::Denied | Meaning::Invalid | Meaning::TooLarge) => {
-            Written::Refused { message, meaning }
-        }
-        Meaning::NamespaceEnds | Meaning::WebhookSilent | Meaning::Busy | Meaning::Lost => Written::Lost { message },
+        ApiErrorClass::Conflict => LifecycleWriteResult::Stale { message },
+        meaning @ (ApiErrorClass::Unauthorized
+        | ApiErrorClass::Denied
+        | ApiErrorClass::Invalid
+        | ApiErrorClass::TooLarge) => LifecycleWriteResult::Refused { message, meaning },
+        ApiErrorClass::NamespaceTerminating
+        | ApiErrorClass::WebhookUnavailable
+        | ApiErrorClass::Retryable
+        | ApiErrorClass::UnknownOutcome => LifecycleWriteResult::Unknown { message },
     }
 }
 
 /// Maps the response to a create, where 404 means that the API or the namespace is missing.
-fn made(written: Written) -> Written {
+fn create_result(written: LifecycleWriteResult) -> LifecycleWriteResult {
     match written {
-        Written::Gone => Written::Lost { message: "the namespace or lifecycle.k8s.io no longer exists".to_owned() },
+        LifecycleWriteResult::Gone => {
+            LifecycleWriteResult::Unknown { message: "the namespace or lifecycle.k8s.io no longer exists".to_owned() }
+        }
         written => written,
     }
 }
 
 /// Classifies an error from the eviction subresource.
-fn evict_refusal(status: &Status) -> EvictAnswer {
+fn evict_refusal(status: &Status) -> EvictResponse {
     let retry_after = status.details.as_ref().map(|details| details.retry_after_seconds).filter(|seconds| *seconds > 0);
     let retry_after = retry_after.map(|seconds| std::time::Duration::from_secs(seconds.into()));
     let message = explain::one_line(&status.message);
-    match Meaning::of(status) {
+    match ApiErrorClass::of(status) {
         // A conflict means that another pod has the name now. A terminating namespace deletes its pods.
-        Meaning::Gone | Meaning::Conflict | Meaning::NamespaceEnds => EvictAnswer::Gone,
+        ApiErrorClass::NotFound | ApiErrorClass::Conflict | ApiErrorClass::NamespaceTerminating => EvictResponse::Gone,
         // A webhook that first migrates the workload returns 429 to request a retry.
-        Meaning::Denied if status.code != 429 => EvictAnswer::Denied { message },
-        _ => EvictAnswer::Refused { message, retry_after },
+        ApiErrorClass::Denied if status.code != 429 => EvictResponse::Denied { message },
+        _ => EvictResponse::Refused { message, retry_after },
     }
 }

@@ -13,10 +13,13 @@ use super::evicted_pod::Pod;
 use super::seen_pod::ContainerStatus;
 use crate::core::eviction::conditions::{Condition, Conditions};
 use crate::core::eviction::objects::{
-    Driver, Ended, EvictionView, Intent, Keeper, Owner, RequestView, Requester, ResponderView, Target, TargetPod, Turn,
+    ControllerRef, Driver, EvictionView, Intent, Owner, PodTermination, RequestView, Requester, ResponderState,
+    ResponderView, Target, TargetPod,
 };
 use crate::core::eviction::order::{EVICTOR, Responder};
-use crate::core::eviction::write::{Frame, Handle, NewRequest, Progress, Report};
+use crate::core::eviction::write::{
+    EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, NewRequest, ResponderReport,
+};
 use crate::core::pod::PodUid;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
@@ -46,9 +49,9 @@ pub(super) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         version: text(meta.resource_version.as_ref()),
         node: spec.node_name.as_deref().map(Into::into),
         owner_uid: owner.map(|owner| owner.uid.as_str().into()),
-        keeper: owner.and_then(|owner| keeper(meta, owner)),
+        controller: owner.and_then(|owner| controller_ref(meta, owner)),
         job: owner.filter(|owner| owner.kind == "Job").map(|owner| owner.name.as_str().into()),
-        scratch: spec
+        empty_dirs: spec
             .volumes
             .iter()
             .flatten()
@@ -63,17 +66,17 @@ pub(super) fn target_pod(pod: &Pod) -> Option<TargetPod> {
             .map(|condition| condition.message.clone().unwrap_or_default()),
         labels: meta.labels.clone().unwrap_or_default(),
         ready: conditions.iter().any(|condition| &*condition.kind == "Ready" && &*condition.status == "True"),
-        ended: phase.map(|phase| Ended { phase, at: containers_ended(pod) }),
+        terminated: phase.map(|phase| PodTermination { phase, at: containers_ended(pod) }),
         deleting_at: meta.deletion_timestamp.as_ref().map(|time| time.0),
         has_finalizers: meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty()),
         responders: responders
             .map(|responder| Responder { name: responder.name.as_str().into(), priority: responder.priority })
             .collect(),
-        in_group: spec.scheduling_group.is_some(),
+        has_scheduling_group: spec.scheduling_group.is_some(),
     })
 }
 
-fn keeper(pod: &ObjectMeta, owner: &OwnerReference) -> Option<Keeper> {
+fn controller_ref(pod: &ObjectMeta, owner: &OwnerReference) -> Option<ControllerRef> {
     let namespace = pod.namespace.as_deref().unwrap_or_default().into();
     // Other API groups use the same kind names.
     let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::API_VERSION);
@@ -81,11 +84,13 @@ fn keeper(pod: &ObjectMeta, owner: &OwnerReference) -> Option<Keeper> {
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
     match (kind, deployment) {
         _ if owner.kind == "Job" => None,
-        (None, _) => Some(Keeper::Other(owner.uid.as_str().into())),
+        (None, _) => Some(ControllerRef::Other(owner.uid.as_str().into())),
         (Some(WorkloadKind::ReplicaSet), Some(name)) => {
-            Some(Keeper::Workload(WorkloadRef { kind: WorkloadKind::Deployment, namespace, name: name.into() }))
+            Some(ControllerRef::Workload(WorkloadRef { kind: WorkloadKind::Deployment, namespace, name: name.into() }))
         }
-        (Some(kind), _) => Some(Keeper::Workload(WorkloadRef { kind, namespace, name: owner.name.as_str().into() })),
+        (Some(kind), _) => {
+            Some(ControllerRef::Workload(WorkloadRef { kind, namespace, name: owner.name.as_str().into() }))
+        }
     }
 }
 
@@ -105,7 +110,7 @@ fn conditions(all: Option<&Vec<KubeCondition>>) -> Conditions {
     let find = |kind: &str| {
         let condition = all.into_iter().flatten().find(|condition| condition.type_ == kind)?;
         Some(Condition {
-            holds: condition.status == "True",
+            is_true: condition.status == "True",
             reason: condition.reason.as_str().into(),
             message: condition.message.as_str().into(),
             since: condition.last_transition_time.0,
@@ -174,12 +179,12 @@ fn responders(eviction: &Eviction) -> Vec<ResponderView> {
         ResponderView {
             name: target.name.as_str().into(),
             priority: target.priority,
-            turn: match target.state.as_str() {
-                "Active" => Turn::Active,
-                "Interrupted" => Turn::Interrupted,
-                "Canceled" => Turn::Canceled,
-                "Completed" => Turn::Completed,
-                _ => Turn::Inactive,
+            state: match target.state.as_str() {
+                "Active" => ResponderState::Active,
+                "Interrupted" => ResponderState::Interrupted,
+                "Canceled" => ResponderState::Canceled,
+                "Completed" => ResponderState::Completed,
+                _ => ResponderState::Inactive,
             },
             started_at: time(|report| report.start_time.as_ref()),
             heartbeat_at: time(|report| report.heartbeat_time.as_ref()),
@@ -225,7 +230,7 @@ fn target_json(target: &Target) -> Value {
 }
 
 /// Metadata with the UID and resourceVersion preconditions.
-pub(super) fn guard(handle: &Handle) -> Value {
+pub(super) fn preconditions(handle: &EvictionObjectRef) -> Value {
     let mut guard = json!({"name": &*handle.name, "uid": &*handle.uid});
     if let Some(version) = &handle.version {
         guard["resourceVersion"] = json!(&**version);
@@ -240,12 +245,12 @@ pub(super) fn request_json(new: &NewRequest) -> Value {
     json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": {"name": &*new.name}, "spec": spec})
 }
 
-pub(super) fn intent_json(request: &Handle, intent: Intent) -> Value {
-    json!({"metadata": guard(request), "spec": {"intent": intent_word(intent)}})
+pub(super) fn intent_json(request: &EvictionObjectRef, intent: Intent) -> Value {
+    json!({"metadata": preconditions(request), "spec": {"intent": intent_word(intent)}})
 }
 
-/// Labels, owners and target. Pass `guard` for an existing object.
-pub(super) fn frame_json(frame: &Frame, guard: Option<Value>) -> Value {
+/// Labels, owners and target. Pass `preconditions` for an existing object.
+pub(super) fn metadata_json(frame: &EvictionMetadata, guard: Option<Value>) -> Value {
     let mut metadata = guard.unwrap_or_else(|| json!({"name": &*frame.name}));
     let owner = |owner: &Owner| json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "name": &*owner.name, "uid": &*owner.uid});
     metadata["labels"] = json!(frame.labels);
@@ -258,7 +263,7 @@ fn conditions_json(conditions: &Conditions) -> Value {
         let condition = condition.as_ref()?;
         Some(json!({
             "type": kind,
-            "status": if condition.holds { "True" } else { "False" },
+            "status": if condition.is_true { "True" } else { "False" },
             "reason": &*condition.reason,
             "message": &*condition.message,
             "lastTransitionTime": time(condition.since),
@@ -269,7 +274,7 @@ fn conditions_json(conditions: &Conditions) -> Value {
 }
 
 /// The controller's part of an Eviction's status.
-pub(super) fn progress_json(eviction: &Handle, progress: &Progress) -> Value {
+pub(super) fn status_json(eviction: &EvictionObjectRef, progress: &EvictionStatusPatch) -> Value {
     let mut status = json!({
         "observedGeneration": progress.observed_generation,
         "conditions": conditions_json(&progress.conditions),
@@ -278,11 +283,11 @@ pub(super) fn progress_json(eviction: &Handle, progress: &Progress) -> Value {
         let one = |requester: &Requester| json!({"name": &*requester.name, "intent": intent_word(requester.intent)});
         status["requesters"] = progress.requesters.iter().map(one).collect();
     }
-    if !progress.turns.is_empty() {
-        let turns = progress.turns.iter();
+    if !progress.responders.is_empty() {
+        let turns = progress.responders.iter();
         status["targetResponders"] = turns
             .clone()
-            .map(|turn| json!({"name": &*turn.name, "priority": turn.priority, "state": format!("{:?}", turn.turn)}))
+            .map(|turn| json!({"name": &*turn.name, "priority": turn.priority, "state": format!("{:?}", turn.state)}))
             .collect();
         status["responders"] = turns
             .map(|turn| {
@@ -294,19 +299,23 @@ pub(super) fn progress_json(eviction: &Handle, progress: &Progress) -> Value {
             })
             .collect();
     }
-    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": guard(eviction), "status": status})
+    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": preconditions(eviction), "status": status})
 }
 
-pub(super) fn answer_json(request: &Handle, observed_generation: i64, conditions: &Conditions) -> Value {
+pub(super) fn request_status_json(
+    request: &EvictionObjectRef,
+    observed_generation: i64,
+    conditions: &Conditions,
+) -> Value {
     let status = json!({"observedGeneration": observed_generation, "conditions": conditions_json(conditions)});
-    json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": guard(request), "status": status})
+    json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": preconditions(request), "status": status})
 }
 
 /// Maximum length of a responder message.
-const LONGEST_MESSAGE: usize = 4000;
+const MAX_MESSAGE_LEN: usize = 4000;
 
 /// An apply patch with only the responder's own status entry.
-pub(super) fn report_json(eviction: &Handle, report: &Report) -> Value {
+pub(super) fn report_json(eviction: &EvictionObjectRef, report: &ResponderReport) -> Value {
     let mut entry = Map::from_iter([("name".to_owned(), json!(&*report.name))]);
     let times = [
         ("startTime", report.started_at),
@@ -316,9 +325,9 @@ pub(super) fn report_json(eviction: &Handle, report: &Report) -> Value {
     ];
     entry.extend(times.into_iter().filter_map(|(name, at)| Some((name.to_owned(), time(at?)))));
     if !report.message.is_empty() {
-        let message = report.message.chars().take(LONGEST_MESSAGE).collect::<String>();
+        let message = report.message.chars().take(MAX_MESSAGE_LEN).collect::<String>();
         entry.insert("message".to_owned(), json!(message));
     }
     let status = json!({"responders": [entry]});
-    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": guard(eviction), "status": status})
+    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": preconditions(eviction), "status": status})
 }

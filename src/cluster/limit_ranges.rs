@@ -18,5 +18,5 @@ pub async fn read(client: &Client, namespace: &str) -> Result<LimitRange, Cluste
         max: item.max.as_ref().map(amounts).unwrap_or_default(),
         default: item.default.as_ref().map(amounts).unwrap_or_default(),
     });
-    Ok(ranges.fold(LimitRange::default(), LimitRange::and))
+    Ok(ranges.fold(LimitRange::default(), LimitRange::intersect))
 }

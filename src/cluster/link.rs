@@ -1,5 +1,5 @@
 //! Request middleware: headers, deadlines, read retries, credential refresh on 401, warnings, tracing and clock skew.
-//! All clients of a connection share one [`Link`]. Must not read a kubeconfig or print.
+//! All clients of a connection share one [`Middleware`]. Must not read a kubeconfig or print.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,13 +16,13 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tower::BoxError;
 
-use super::comeback::Comeback;
+use super::comeback::AuthGrace;
 use super::connect::{ConnectError, Invocation};
-use super::explain::{self, CallError};
+use super::explain::{self, RequestError};
 use super::protobuf::{self, PROTOBUF};
-use super::recent::Recent;
+use super::recent::TtlCache;
 use super::shared;
-use super::turns::{Turns, is_first, is_passing, retry_pause};
+use super::turns::{ConcurrencyLimiter, bypasses_limiter, is_retryable, retry_delay};
 use super::warnings;
 
 /// Builds a new client from the current kubeconfig.
@@ -62,7 +62,7 @@ impl fmt::Display for RequestTrace {
 
 /// A client's deadline and retry behavior; see the fields of [`super::connect::Connection`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum ClientMode {
     Read,
     Write,
     Watch,
@@ -70,17 +70,17 @@ pub enum Mode {
 
 /// The current client. `generation` increases with each credential refresh.
 #[derive(Clone)]
-struct Base {
+struct CurrentClient {
     client: kube::Client,
     generation: u64,
 }
 
 /// State shared by all clients of a connection.
-pub struct Link {
+pub struct Middleware {
     server: String,
     /// The proxy, if any, for connection errors.
     proxy: Option<String>,
-    base: RwLock<Base>,
+    base: RwLock<CurrentClient>,
     rebuild: Option<Rebuild>,
     /// Locked during a credential refresh. Holds the time of the last unsuccessful one.
     renewal: tokio::sync::Mutex<Option<Instant>>,
@@ -89,22 +89,22 @@ pub struct Link {
     hooks: Hooks,
     seen_warnings: Mutex<BTreeSet<String>>,
     clock_skew: Mutex<Option<SignedDuration>>,
-    turns: Turns,
-    comeback: Comeback,
+    limiter: ConcurrencyLimiter,
+    auth_grace: AuthGrace,
     /// The response cache, enabled only for fleets.
-    shared: OnceLock<Recent<String, Response<Body>>>,
+    response_cache: OnceLock<TtlCache<String, Response<Body>>>,
 }
 
 /// Cooldown after an unsuccessful refresh, so that 1,000 rejected requests do not run the credential plugin 1,000
 /// times.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(30);
+const RENEWAL_COOLDOWN: Duration = Duration::from_secs(30);
 /// Maximum number of attempts for a read.
 const READ_ATTEMPTS: u32 = 6;
 
 const KUBECTL_COMMAND: HeaderName = HeaderName::from_static("kubectl-command");
 const KUBECTL_SESSION: HeaderName = HeaderName::from_static("kubectl-session");
 
-impl Link {
+impl Middleware {
     pub(super) fn new(
         (server, proxy): (String, Option<String>),
         client: kube::Client,
@@ -120,7 +120,7 @@ impl Link {
         Arc::new(Self {
             server,
             proxy,
-            base: RwLock::new(Base { client, generation: 0 }),
+            base: RwLock::new(CurrentClient { client, generation: 0 }),
             rebuild,
             renewal: tokio::sync::Mutex::new(None),
             request_timeout,
@@ -128,14 +128,14 @@ impl Link {
             hooks: invocation.hooks,
             seen_warnings: Mutex::default(),
             clock_skew: Mutex::default(),
-            turns: Turns::new(),
-            comeback: Comeback::default(),
-            shared: OnceLock::new(),
+            limiter: ConcurrencyLimiter::new(),
+            auth_grace: AuthGrace::default(),
+            response_cache: OnceLock::new(),
         })
     }
 
     /// Creates a client that uses this middleware.
-    pub(super) fn client(self: &Arc<Self>, mode: Mode, namespace: &str) -> kube::Client {
+    pub(super) fn client(self: &Arc<Self>, mode: ClientMode, namespace: &str) -> kube::Client {
         let link = Arc::clone(self);
         let service = tower::service_fn(move |request: Request<Body>| {
             let link = Arc::clone(&link);
@@ -167,80 +167,91 @@ impl Link {
         let rebuild = self.rebuild.as_ref().ok_or(ConnectError::NotRebuildable)?;
         let client = rebuild().await?;
         let mut base = self.base.write().unwrap_or_else(PoisonError::into_inner);
-        *base = Base { client, generation: base.generation + 1 };
+        *base = CurrentClient { client, generation: base.generation + 1 };
         Ok(())
     }
 
-    fn current(&self) -> Base {
+    fn current(&self) -> CurrentClient {
         self.base.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Enables the response cache.
-    pub(super) fn share_answers(&self) {
-        self.shared.get_or_init(Recent::default);
+    pub(super) fn enable_response_cache(&self) {
+        self.response_cache.get_or_init(TtlCache::default);
     }
 
     /// Serves a request from the response cache, or sends it.
-    async fn call(self: &Arc<Self>, mode: Mode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        let shared = self.shared.get().filter(|_| mode == Mode::Read);
-        match shared.and_then(|shared| Some((shared, shared::question(&request)?))) {
+    async fn call(self: &Arc<Self>, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+        let shared = self.response_cache.get().filter(|_| mode == ClientMode::Read);
+        match shared.and_then(|shared| Some((shared, shared::cache_key(&request)?))) {
             Some((shared, question)) => {
-                shared.ask(question, shared::holds_for(&request), shared::copy, self.ask(mode, request)).await
+                shared
+                    .get_or_load(
+                        question,
+                        shared::ttl(&request),
+                        shared::clone_cacheable,
+                        self.send_authenticated(mode, request),
+                    )
+                    .await
             }
-            None => self.ask(mode, request).await,
+            None => self.send_authenticated(mode, request).await,
         }
     }
 
     /// Sends a request, refreshing credentials if they have expired or are rejected.
-    async fn ask(self: &Arc<Self>, mode: Mode, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    async fn send_authenticated(
+        self: &Arc<Self>,
+        mode: ClientMode,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, BoxError> {
         {
             let headers = self.headers.read().unwrap_or_else(PoisonError::into_inner);
             request.headers_mut().extend(headers.clone());
         }
-        if self.has_ended() {
-            apart(Arc::clone(self).renew_at_end()).await?;
+        if self.is_expired() {
+            run_as_task(Arc::clone(self).renew_expired()).await?;
         }
         let generation = self.current().generation;
-        let again = copy(&request);
-        let response = self.bounded(mode, request).await?;
+        let again = clone_request(&request);
+        let response = self.send_with_deadline(mode, request).await?;
         if response.status() == StatusCode::UNAUTHORIZED
             && let Some(again) = again
-            && apart(Arc::clone(self).renew_after_refusal(generation)).await??
+            && run_as_task(Arc::clone(self).renew_after_401(generation)).await??
         {
             // An unauthenticated request has no effect, so resending is safe for every verb.
-            let response = self.bounded(mode, again).await?;
+            let response = self.send_with_deadline(mode, again).await?;
             if response.status() == StatusCode::UNAUTHORIZED {
                 let link = Arc::clone(self);
-                apart(async move { *link.renewal.lock().await = Some(Instant::now()) }).await?;
+                run_as_task(async move { *link.renewal.lock().await = Some(Instant::now()) }).await?;
             }
             return Ok(response);
         }
         Ok(response)
     }
 
-    fn has_ended(&self) -> bool {
+    fn is_expired(&self) -> bool {
         self.rebuild.is_some() && self.valid_until().is_some_and(|end| Timestamp::now() >= end)
     }
 
     /// Refreshes only after expiry, because each refresh may prompt the user. A request that races the expiry gets a
     /// 401 and is resent.
-    async fn renew_at_end(self: Arc<Self>) {
+    async fn renew_expired(self: Arc<Self>) {
         let mut failed = self.renewal.lock().await;
-        if !self.has_ended() || failed.is_some_and(|at| at.elapsed() < RENEWAL_PAUSE) {
+        if !self.is_expired() || failed.is_some_and(|at| at.elapsed() < RENEWAL_COOLDOWN) {
             return;
         }
         // By the server's clock the old credentials may still be valid. If not, the 401 reports the error.
-        let renewed = self.replace().await.is_ok() && !self.has_ended();
+        let renewed = self.replace().await.is_ok() && !self.is_expired();
         *failed = (!renewed).then(Instant::now);
     }
 
     /// Refreshes after a 401. Returns whether the credentials are now newer than the rejected generation.
-    async fn renew_after_refusal(self: Arc<Self>, refused: u64) -> Result<bool, BoxError> {
+    async fn renew_after_401(self: Arc<Self>, refused: u64) -> Result<bool, BoxError> {
         if self.rebuild.is_none() {
             return Ok(false);
         }
         let mut failed = self.renewal.lock().await;
-        if failed.is_some_and(|at| at.elapsed() < RENEWAL_PAUSE) {
+        if failed.is_some_and(|at| at.elapsed() < RENEWAL_COOLDOWN) {
             return Ok(false);
         }
         if self.current().generation > refused {
@@ -250,20 +261,20 @@ impl Link {
             Ok(()) => Ok(true),
             Err(error) => {
                 *failed = Some(Instant::now());
-                Err(CallError::Credentials { reason: explain::chain(&error) }.into())
+                Err(RequestError::Credentials { reason: explain::chain(&error) }.into())
             }
         }
     }
 
     /// Applies the deadline, which covers the whole response body. Streams are exempt.
-    async fn bounded(&self, mode: Mode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    async fn send_with_deadline(&self, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         if is_stream(&request) {
             let response = self.send(request).await?;
-            return self.refuse_web_page(response, &method, &path);
+            return self.reject_web_page(response, &method, &path);
         }
         let Some(limit) = self.request_timeout else {
-            return self.whole(mode, request, None).await;
+            return self.send_with_retries(mode, request, None).await;
         };
         let deadline = Instant::now() + limit;
         tokio::select! {
@@ -271,34 +282,37 @@ impl Link {
             biased;
             () = tokio::time::sleep_until(deadline) => {
                 let (server, method) = (self.server.clone(), method.to_string());
-                Err(CallError::Timeout { server, method, path, after: limit }.into())
+                Err(RequestError::Timeout { server, method, path, after: limit }.into())
             }
-            response = self.whole(mode, request, Some(deadline)) => response,
+            response = self.send_with_retries(mode, request, Some(deadline)) => response,
         }
     }
 
-    async fn whole(
+    async fn send_with_retries(
         &self,
-        mode: Mode,
+        mode: ClientMode,
         mut request: Request<Body>,
         deadline: Option<Instant>,
     ) -> Result<Response<Body>, BoxError> {
-        let is_limited = !is_first(&request);
-        let is_idempotent = mode == Mode::Read && (request.method() == Method::GET || stores_nothing(&request));
+        let is_limited = !bypasses_limiter(&request);
+        let is_idempotent = mode == ClientMode::Read && (request.method() == Method::GET || is_review(&request));
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let again = copy(&request).filter(|_| is_idempotent && attempt < READ_ATTEMPTS);
-            let once = Box::pin(self.once(request));
+            let again = clone_request(&request).filter(|_| is_idempotent && attempt < READ_ATTEMPTS);
+            let once = Box::pin(self.attempt_once(request));
             // Queueing counts toward the deadline, so a stale request is never sent.
-            let outcome = if is_limited { self.turns.of(is_idempotent, once).await } else { once.await };
+            let outcome = if is_limited { self.limiter.run(is_idempotent, once).await } else { once.await };
             let pause = match &outcome {
-                Ok(response) if is_passing(response.status()) => retry_pause(response.headers(), attempt),
+                Ok(response) if is_retryable(response.status()) => retry_delay(response.headers(), attempt),
                 // An unreachable server is reported immediately; a broken connection is retried.
                 Err(error)
-                    if matches!(error.downcast_ref(), Some(CallError::Lost { .. } | CallError::Starting { .. })) =>
+                    if matches!(
+                        error.downcast_ref(),
+                        Some(RequestError::ConnectionLost { .. } | RequestError::Restarting { .. })
+                    ) =>
                 {
-                    retry_pause(&HeaderMap::new(), attempt)
+                    retry_delay(&HeaderMap::new(), attempt)
                 }
                 Ok(_) | Err(_) => return outcome,
             };
@@ -314,19 +328,19 @@ impl Link {
     }
 
     /// Makes one attempt and reads the whole response body.
-    async fn once(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    async fn attempt_once(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         let response = self.send(request).await?;
-        let response = self.refuse_web_page(response, &method, &path)?;
+        let response = self.reject_web_page(response, &method, &path)?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(response);
         }
         let (parts, body) = response.into_parts();
         let lost = |reason: String| {
             let (server, method, path) = (self.server.clone(), method.to_string(), path.clone());
-            CallError::Lost { server, method, path, reason }
+            RequestError::ConnectionLost { server, method, path, reason }
         };
-        let bytes = body.collect().await.map_err(|error| lost(explain::root(&error)))?.to_bytes();
+        let bytes = body.collect().await.map_err(|error| lost(explain::root_cause(&error)))?.to_bytes();
         // Some login pages have the wrong content type. No Kubernetes response starts with `<`.
         if bytes.trim_ascii_start().starts_with(b"<") {
             return Err(self.web_page(parts.status, &method, &path));
@@ -353,39 +367,40 @@ impl Link {
                 latency,
             });
         }
-        let response = result.map_err(|error| self.call_error(error, &method, uri.path()))?;
-        if self.comeback.is_early(response.status()) {
-            return Err(CallError::Starting { server: self.server.clone() }.into());
+        let response = result.map_err(|error| self.classify_error(error, &method, uri.path()))?;
+        if self.auth_grace.is_transient_rejection(response.status()) {
+            return Err(RequestError::Restarting { server: self.server.clone() }.into());
         }
         self.note_date(response.headers(), sent_at, latency);
         self.note_warnings(response.headers());
         Ok(response)
     }
 
-    fn call_error(&self, error: kube::Error, method: &Method, path: &str) -> BoxError {
+    fn classify_error(&self, error: kube::Error, method: &Method, path: &str) -> BoxError {
         let kube::Error::Service(inner) = error else { return error.into() };
         if let Some(auth) = inner.downcast_ref::<kube::client::AuthError>() {
-            return CallError::Credentials { reason: explain::credentials(auth) }.into();
+            return RequestError::Credentials { reason: explain::credentials(auth) }.into();
         }
         let Some(transport) = inner.downcast_ref::<hyper_util::client::legacy::Error>() else {
-            // Either already a `CallError`, or an error from a non-network transport.
-            if inner.is::<CallError>() {
+            // Either already a `RequestError`, or an error from a non-network transport.
+            if inner.is::<RequestError>() {
                 return inner;
             }
-            let (server, reason) = (self.server.clone(), explain::root(inner.as_ref()));
-            return CallError::Lost { server, method: method.to_string(), path: path.to_owned(), reason }.into();
+            let (server, reason) = (self.server.clone(), explain::root_cause(inner.as_ref()));
+            return RequestError::ConnectionLost { server, method: method.to_string(), path: path.to_owned(), reason }
+                .into();
         };
-        let (server, reason) = (self.server.clone(), explain::root(transport));
+        let (server, reason) = (self.server.clone(), explain::root_cause(transport));
         if transport.is_connect() {
-            self.comeback.expect();
+            self.auth_grace.mark_unreachable();
             let through = self.proxy.as_ref().map(|proxy| format!(" through the proxy {proxy}"));
-            return CallError::Unreachable { server: server + &through.unwrap_or_default(), reason }.into();
+            return RequestError::Unreachable { server: server + &through.unwrap_or_default(), reason }.into();
         }
         let (method, path) = (method.to_string(), path.to_owned());
-        CallError::Lost { server, method, path, reason }.into()
+        RequestError::ConnectionLost { server, method, path, reason }.into()
     }
 
-    fn refuse_web_page(
+    fn reject_web_page(
         &self,
         response: Response<Body>,
         method: &Method,
@@ -395,7 +410,7 @@ impl Link {
         if status.is_redirection() {
             // The location is not shown, because it may contain a session token.
             let (server, method, path) = (self.server.clone(), method.to_string(), path.to_owned());
-            return Err(CallError::Redirect { server, method, path, status: status.as_u16() }.into());
+            return Err(RequestError::Redirect { server, method, path, status: status.as_u16() }.into());
         }
         let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
         if kind.to_ascii_lowercase().starts_with("text/html") {
@@ -407,13 +422,13 @@ impl Link {
     fn web_page(&self, status: StatusCode, method: &Method, path: &str) -> BoxError {
         let title = status.canonical_reason().map_or_else(String::new, |reason| format!(" {reason}"));
         let (method, path) = (method.to_string(), path.to_owned());
-        CallError::WebPage { server: self.server.clone(), method, path, status: status.as_u16(), title }.into()
+        RequestError::WebPage { server: self.server.clone(), method, path, status: status.as_u16(), title }.into()
     }
 
     fn note_warnings(&self, headers: &HeaderMap) {
         let Some(hook) = &self.hooks.warning else { return };
         let values = headers.get_all(WARNING).iter().filter_map(|value| value.to_str().ok());
-        for text in values.flat_map(warnings::texts) {
+        for text in values.flat_map(warnings::parse_warnings) {
             let text = explain::one_line(&text);
             let new = self.seen_warnings.lock().unwrap_or_else(PoisonError::into_inner).insert(text.clone());
             if new {
@@ -436,7 +451,7 @@ impl Link {
 
 /// Runs `work` as its own task, so that it progresses while the caller is not polled: the caller may be waiting for a
 /// request that is blocked on `work`. Dropping the future aborts the task.
-async fn apart<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T, JoinError> {
+async fn run_as_task<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T, JoinError> {
     JoinSet::from_iter([work]).join_next().await.expect("the set has one task")
 }
 
@@ -449,7 +464,7 @@ fn set_header(headers: &mut HeaderMap, name: HeaderName, text: &str) {
 }
 
 /// Clones a request, unless its body is a stream.
-fn copy(request: &Request<Body>) -> Option<Request<Body>> {
+fn clone_request(request: &Request<Body>) -> Option<Request<Body>> {
     let mut copy = Request::new(request.body().try_clone()?);
     *copy.method_mut() = request.method().clone();
     *copy.uri_mut() = request.uri().clone();
@@ -470,7 +485,7 @@ pub(super) fn is_stream(request: &Request<Body>) -> bool {
 }
 
 /// Whether the request is an authentication or authorization review. These are not persisted, so they can be retried.
-fn stores_nothing(request: &Request<Body>) -> bool {
+fn is_review(request: &Request<Body>) -> bool {
     let path = request.uri().path();
     request.method() == Method::POST
         && (path.starts_with("/apis/authorization.k8s.io/") || path.starts_with("/apis/authentication.k8s.io/"))
@@ -481,7 +496,7 @@ fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
     let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let ends = match kind {
         kind if kind.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
-        kind if kind.starts_with(PROTOBUF) => protobuf::is_whole(bytes),
+        kind if kind.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
         _ => true,
     };
     ends || bytes.is_empty()

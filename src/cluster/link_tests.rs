@@ -13,8 +13,8 @@ fn answering(status: u16) -> kube::Client {
 #[tokio::test(start_paused = true)]
 async fn an_unpolled_request_does_not_block_the_refresh() {
     let rebuild: Rebuild = Box::new(|| tokio::time::sleep(Duration::from_secs(2)).map(|()| Ok(answering(200))).boxed());
-    let link = Link::new((String::new(), None), answering(401), None, Invocation::default(), Some(rebuild));
-    let call = || Box::pin(link.call(Mode::Write, Request::new(Body::empty())));
+    let link = Middleware::new((String::new(), None), answering(401), None, Invocation::default(), Some(rebuild));
+    let call = || Box::pin(link.call(ClientMode::Write, Request::new(Body::empty())));
     let mut first = call();
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut first).await.is_err(), "the refresh is in progress");
     let second = tokio::time::timeout(Duration::from_mins(1), call()).await.expect("the second request completes");

@@ -9,8 +9,8 @@ use jiff::Timestamp;
 
 use crate::core::pod::{PodUid, PodView};
 use crate::core::rollout::effect::Resize;
-use crate::core::rollout::observation::{Budget, ResizeAnswer};
-use crate::core::workload::{Rival, WorkloadRef, WorkloadView};
+use crate::core::rollout::observation::{DisruptionBudget, ResizePatchResult};
+use crate::core::workload::{ConflictingController, WorkloadRef, WorkloadView};
 
 pub mod adoptions;
 mod altered;
@@ -83,7 +83,7 @@ pub const FIELD_MANAGER: &str = "kubectl-kapr";
 pub const WORKLOAD_MANAGER: &str = "kapr";
 
 /// The engine's interface to a cluster. A rejected write is a value; an error means that the state is unknown.
-pub trait Cluster: policies::Policies + adoptions::Adoptions + startup::StartupPods {
+pub trait Cluster: policies::PolicyClient + adoptions::AdoptionApi + startup::StartupPods {
     /// Gets a workload from the server. `None` if it does not exist.
     fn workload(
         &self,
@@ -91,25 +91,28 @@ pub trait Cluster: policies::Policies + adoptions::Adoptions + startup::StartupP
     ) -> impl Future<Output = Result<Option<WorkloadView>, ClusterError>> + Send;
 
     /// Gets a workload from the informer cache if there is one, otherwise from the server.
-    fn glance(
+    fn get_cached(
         &self,
         reference: &WorkloadRef,
     ) -> impl Future<Output = Result<Option<WorkloadView>, ClusterError>> + Send;
 
     /// Other controllers that act on the same resources. Those the user cannot list are omitted.
-    fn rivals(&self, reference: &WorkloadRef) -> impl Future<Output = Vec<Rival>> + Send;
+    fn conflicting_controllers(
+        &self,
+        reference: &WorkloadRef,
+    ) -> impl Future<Output = Vec<ConflictingController>> + Send;
 
     /// Every pod that the workload's selector matches, listed in pages.
-    fn pods(&self, workload: &WorkloadView) -> impl Future<Output = Result<Listing, ClusterError>> + Send;
+    fn pods(&self, workload: &WorkloadView) -> impl Future<Output = Result<PodListing, ClusterError>> + Send;
 
     /// Watches the same pods, starting from the recent list `from` or from a new list. Ends only if access is denied.
-    fn watch(&self, workload: &WorkloadView, from: Option<Listing>) -> BoxStream<'static, PodChange>;
+    fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, PodWatchEvent>;
 
     /// One pod, read from the server (never from a cache).
     fn pod(&self, namespace: &str, name: &str) -> impl Future<Output = Result<Option<PodView>, ClusterError>> + Send;
 
     /// Patches `pods/resize` with the changed keys and the pod's UID. Does not retry.
-    fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> impl Future<Output = Resized> + Send;
+    fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> impl Future<Output = ResizeResponse> + Send;
 
     /// The pods preempted by these pods since `since`, as `namespace/name`. Based on events, which are retained for an
     /// hour. Limited to the namespace if the user cannot list events cluster-wide.
@@ -121,12 +124,12 @@ pub trait Cluster: policies::Policies + adoptions::Adoptions + startup::StartupP
     ) -> impl Future<Output = Result<BTreeMap<PodUid, String>, ClusterError>> + Send;
 
     /// The disruptions that the workload's `PodDisruptionBudget`s currently allow.
-    fn budget(&self, workload: &WorkloadView) -> impl Future<Output = Result<Budget, ClusterError>> + Send;
+    fn budget(&self, workload: &WorkloadView) -> impl Future<Output = Result<DisruptionBudget, ClusterError>> + Send;
 }
 
 /// A consistent list of pods.
 #[derive(Debug)]
-pub struct Listing<P = PodView> {
+pub struct PodListing<P = PodView> {
     pub pods: Vec<P>,
     /// The list's `resourceVersion`, from which a watch starts.
     pub version: String,
@@ -141,24 +144,24 @@ pub enum WriteMode {
 
 /// The result of a resize request, with the pod that the server returned.
 #[derive(Debug)]
-pub struct Resized {
-    pub answer: ResizeAnswer,
+pub struct ResizeResponse {
+    pub answer: ResizePatchResult,
     pub pod: Option<PodView>,
 }
 
 /// An event of the pod watch.
 #[derive(Debug)]
-pub enum PodChange<P = PodView> {
+pub enum PodWatchEvent<P = PodView> {
     /// A complete list. Pods that are not in it have been deleted.
     Listed(Vec<P>),
-    Seen(P),
+    Applied(P),
     Deleted(PodUid),
     /// The API server is unreachable. The watch keeps retrying.
-    Blind(String),
+    Disconnected(String),
     /// The watch has connected or reconnected.
     Connected,
     /// The user may not read pods. This ends the watch.
-    Refused(String),
+    Forbidden(String),
 }
 
 /// A failed read, with a one-line reason.

@@ -9,16 +9,16 @@ use serde_json::Value;
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 
 /// Names all candidates, such as `MutatingAdmissionPolicy cpu-floor`, or returns a generic name if there are none.
-pub(super) async fn who_changes_a_resize(client: &Client) -> String {
+pub(super) async fn resize_mutators(client: &Client) -> String {
     let read = async |plural: &str| {
         let request = Request::new(format!("{GROUP}/{plural}")).list(&ListParams::default()).ok()?;
         client.request::<Value>(request).await.ok()
     };
     let (policies, webhooks) = tokio::join!(read("mutatingadmissionpolicies"), read("mutatingwebhookconfigurations"));
-    named(&policies.unwrap_or_default(), &webhooks.unwrap_or_default())
+    mutator_names(&policies.unwrap_or_default(), &webhooks.unwrap_or_default())
 }
 
-fn named(policies: &Value, webhooks: &Value) -> String {
+fn mutator_names(policies: &Value, webhooks: &Value) -> String {
     let policy = |object: &Value| matches_resize(&object["spec"]["matchConstraints"]["resourceRules"]);
     let webhook = |object: &Value| list(&object["webhooks"]).any(|webhook| matches_resize(&webhook["rules"]));
     let name = |kind: &str, object: &Value| format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or("?"));
@@ -59,6 +59,6 @@ mod tests {
         let rules = json!([{"apiGroups": [""], "operations": [operation], "resources": [resource]}]);
         let policy = json!({"metadata": {"name": "one"}, "spec": {"matchConstraints": {"resourceRules": rules}}});
         let webhook = json!({"metadata": {"name": "two"}, "webhooks": [{"rules": rules}]});
-        assert_eq!(named(&json!({"items": [policy]}), &json!({"items": [webhook]})), want);
+        assert_eq!(mutator_names(&json!({"items": [policy]}), &json!({"items": [webhook]})), want);
     }
 }

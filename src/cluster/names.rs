@@ -13,7 +13,7 @@ use super::workloads::manifest;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 /// Maximum number of completion candidates per kind.
-const MOST_NAMES: u32 = 500;
+const MAX_NAMES: u32 = 500;
 
 pub async fn namespaces(connection: Connection) -> Vec<String> {
     names(&Api::<Namespace>::all(connection.read), "").await
@@ -46,7 +46,7 @@ async fn names<K>(api: &Api<K>, prefix: &str) -> Vec<String>
 where
     K: Resource + Clone + DeserializeOwned + std::fmt::Debug,
 {
-    let list = api.list_metadata(&ListParams::default().limit(MOST_NAMES)).await;
+    let list = api.list_metadata(&ListParams::default().limit(MAX_NAMES)).await;
     let items = list.map(|list| list.items).unwrap_or_default();
     items.into_iter().filter_map(|item| item.metadata.name).map(|name| format!("{prefix}{name}")).collect()
 }

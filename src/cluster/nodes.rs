@@ -14,31 +14,31 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::pods_api::PodsApi;
-use super::recent::{A_MOMENT, Recent};
-use super::seen_pod::{Block, Container, ContainerStatus, Meta, Quantities, SeenPod};
-use super::shared_nodes::SharedNodes;
+use super::recent::{DEFAULT_TTL, TtlCache};
+use super::seen_pod::{Container, ContainerStatus, Meta, PartialPod, PartialResources, Quantities};
+use super::shared_nodes::NodeInformer;
 use super::{node_scalers, workloads};
-use crate::core::footprint::footprint;
+use crate::core::footprint::effective_resources;
 use crate::core::pod::{ContainerRole, PodUid};
 use crate::core::resources::{Amounts, Resources};
-use crate::core::room::{Detail, NodeRoom, Tenant};
+use crate::core::room::{NodeCapacity, NodeDetail, NodePod};
 
 /// Maximum number of nodes read concurrently.
-const AT_ONCE: usize = 10;
+const MAX_CONCURRENT_READS: usize = 10;
 
 /// A short-lived cache of node capacity. A fleet's workloads share nodes, and listing each node's pods is slow.
 #[derive(Clone, Default)]
-pub struct Rooms {
-    recent: Arc<Recent<Question, NodeRoom>>,
-    listed: Arc<Recent<(), Option<Arc<[Value]>>>>,
+pub struct NodeCapacityCache {
+    cache: Arc<TtlCache<CacheKey, NodeCapacity>>,
+    listed: Arc<TtlCache<(), Option<Arc<[Value]>>>>,
     /// Enabled only for fleets.
-    pub(super) shared: Arc<OnceLock<SharedNodes>>,
+    pub(super) informer: Arc<OnceLock<NodeInformer>>,
 }
 
 /// The cache key. Preemption reads include the namespace, because only its PDBs may be readable.
-type Question = (Arc<str>, Detail, Option<String>);
+type CacheKey = (Arc<str>, NodeDetail, Option<String>);
 
-impl Rooms {
+impl NodeCapacityCache {
     /// All nodes; `None` if there are more than `limit` or they cannot be listed.
     pub async fn list(&self, client: &Client, limit: u32) -> Option<Arc<[Value]>> {
         let list = async {
@@ -47,31 +47,42 @@ impl Rooms {
             let is_complete = page["metadata"]["continue"].as_str().is_none_or(str::is_empty);
             page["items"].as_array().filter(|_| is_complete).map(|nodes| nodes.as_slice().into())
         };
-        self.listed.ask((), A_MOMENT, |nodes| Some(nodes.clone()), async { Ok::<_, ()>(list.await) }).await.ok()?
+        self.listed
+            .get_or_load((), DEFAULT_TTL, |nodes| Some(nodes.clone()), async { Ok::<_, ()>(list.await) })
+            .await
+            .ok()?
     }
 
     /// Reads the named nodes, skipping unreadable ones.
-    pub async fn read(&self, client: &Client, namespace: &str, names: Vec<Arc<str>>, detail: Detail) -> Vec<NodeRoom> {
-        let mut known = match self.shared.get() {
-            Some(shared) => shared.rooms(&names, detail).await.unwrap_or_default(),
+    pub async fn read(
+        &self,
+        client: &Client,
+        namespace: &str,
+        names: Vec<Arc<str>>,
+        detail: NodeDetail,
+    ) -> Vec<NodeCapacity> {
+        let mut known = match self.informer.get() {
+            Some(shared) => shared.capacities(&names, detail).await.unwrap_or_default(),
             None => BTreeMap::new(),
         };
-        let is_preemption = detail == Detail::WhoLeaves;
+        let is_preemption = detail == NodeDetail::Preemption;
         let budgets = if is_preemption { budgets(client, namespace).await } else { Vec::new() };
         let requested = futures::stream::iter(names).map(|name| {
             let known = known.remove(&name);
             let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
-            let room = room(client, namespace, name, &budgets, detail);
+            let room = read_node(client, namespace, name, &budgets, detail);
             // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
-            let copy = move |room: &NodeRoom| (room.sees_all || detail == Detail::Size).then(|| room.clone());
+            let copy = move |room: &NodeCapacity| {
+                (room.has_all_pods || detail == NodeDetail::Allocatable).then(|| room.clone())
+            };
             async move {
                 if known.is_some() {
                     return known;
                 }
-                self.recent.ask(cache_key, A_MOMENT, copy, async { room.await.ok_or(()) }).await.ok()
+                self.cache.get_or_load(cache_key, DEFAULT_TTL, copy, async { room.await.ok_or(()) }).await.ok()
             }
         });
-        requested.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
+        requested.buffered(MAX_CONCURRENT_READS).filter_map(std::future::ready).collect().await
     }
 }
 
@@ -85,49 +96,49 @@ async fn budgets(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget> {
     found.map(|found| found.items).unwrap_or_default()
 }
 
-async fn room(
+async fn read_node(
     client: &Client,
     namespace: &str,
     name: Arc<str>,
     budgets: &[PodDisruptionBudget],
-    detail: Detail,
-) -> Option<NodeRoom> {
+    detail: NodeDetail,
+) -> Option<NodeCapacity> {
     // Untyped, because `podPreemptionPolicy` is newer than the k8s-openapi types.
     let request = Request::new(Node::url_path(&(), None)).get(&name, &GetParams::default()).ok()?;
-    let node = async { empty_room(&client.request(request).await.ok()?) };
-    if detail == Detail::Size {
+    let node = async { node_capacity(&client.request(request).await.ok()?) };
+    if detail == NodeDetail::Allocatable {
         return node.await;
     }
     let here = ListParams::default().fields(&format!("spec.nodeName={name}"));
-    let all = PodsApi::everywhere(client);
+    let all = PodsApi::all_namespaces(client);
     let (node, everywhere) = tokio::join!(node, all.list(&here));
     let node = node?;
-    let sees_all = everywhere.is_ok();
+    let has_all_pods = everywhere.is_ok();
     let pods = match everywhere {
         Ok(pods) => pods,
         // Fall back to the namespace if the user cannot list pods cluster-wide.
         Err(_) => PodsApi::new(client, namespace).list(&here).await.ok()?,
     };
-    let mut tenants = pods.items.iter().flatten().filter_map(|pod| tenant(pod, budgets)).collect::<Vec<_>>();
-    if detail == Detail::WhoLeaves {
+    let mut tenants = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, budgets)).collect::<Vec<_>>();
+    if detail == NodeDetail::Preemption {
         let coming = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
         let coming = all.list(&coming).await.ok().and_then(|found| found.items).unwrap_or_default();
-        let coming = coming.iter().filter_map(|pod| tenant(pod, &[]));
-        tenants.extend(coming.map(|tenant| Tenant { is_coming: true, ..tenant }));
+        let coming = coming.iter().filter_map(|pod| node_pod(pod, &[]));
+        tenants.extend(coming.map(|tenant| NodePod { is_nominated: true, ..tenant }));
     }
     let allowed = |budget: &PodDisruptionBudget| budget.status.as_ref().and_then(|status| status.disruptions_allowed);
     let budgets = budgets.iter().map(|budget| allowed(budget).unwrap_or_default().into()).collect();
-    Some(NodeRoom { tenants, sees_all, budgets, ..node })
+    Some(NodeCapacity { pods: tenants, has_all_pods, budgets, ..node })
 }
 
 /// Converts a node, without its pods.
-pub(super) fn empty_room(node: &Value) -> Option<NodeRoom> {
-    Some(NodeRoom {
+pub(super) fn node_capacity(node: &Value) -> Option<NodeCapacity> {
+    Some(NodeCapacity {
         name: node["metadata"]["name"].as_str()?.into(),
         allocatable: Quantities::deserialize(&node["status"]["allocatable"]).ok()?.amounts(),
-        spares: is_set(&node["spec"]["podPreemptionPolicy"]["disableResizePreemption"]),
-        scaler: node_scalers::of_node(node),
-        ..NodeRoom::default()
+        disables_preemption: is_set(&node["spec"]["podPreemptionPolicy"]["disableResizePreemption"]),
+        autoscaler: node_scalers::of_node(node),
+        ..NodeCapacity::default()
     })
 }
 
@@ -145,7 +156,7 @@ fn is_set(value: &Value) -> bool {
 }
 
 /// Converts a pod, with its requests as the scheduler counts them. `None` if it has terminated.
-pub(super) fn tenant(pod: &SeenPod, budgets: &[PodDisruptionBudget]) -> Option<Tenant> {
+pub(super) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Option<NodePod> {
     let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref());
     if matches!(status.and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed")) {
         return None;
@@ -153,14 +164,15 @@ pub(super) fn tenant(pod: &SeenPod, budgets: &[PodDisruptionBudget]) -> Option<T
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     let is_deferred =
         conditions.iter().any(|c| &*c.kind == "PodResizePending" && c.reason.as_deref() == Some("Deferred"));
-    let requests = |block: &Option<Block>| block.as_ref().map(|block| block.resources().requests).unwrap_or_default();
+    let requests =
+        |block: &Option<PartialResources>| block.as_ref().map(|block| block.resources().requests).unwrap_or_default();
     let block = |container: &Container, all: Option<&Vec<ContainerStatus>>| {
         let status = all.into_iter().flatten().find(|status| status.name == container.name);
         let requested = requests(&container.resources);
         let granted = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
         let has = status.map(|status| requests(&status.resources));
-        let given = granted.unwrap_or_default().with(has.unwrap_or_default(), u64::max);
-        let requests = if is_deferred && !given.is_empty() { given } else { requested.with(given, u64::max) };
+        let given = granted.unwrap_or_default().combine(has.unwrap_or_default(), u64::max);
+        let requests = if is_deferred && !given.is_empty() { given } else { requested.combine(given, u64::max) };
         Resources { requests, limits: Amounts::default() }
     };
     let (statuses, init) = status
@@ -169,18 +181,18 @@ pub(super) fn tenant(pod: &SeenPod, budgets: &[PodDisruptionBudget]) -> Option<T
         (if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, block(container, init))
     });
     let main = spec.containers.iter().flatten().map(|container| (ContainerRole::Regular, block(container, statuses)));
-    let together = footprint(before.chain(main)).requests;
+    let together = effective_resources(before.chain(main)).requests;
     let own = requests(&spec.resources);
     let requested = Amounts { cpu: own.cpu.or(together.cpu), memory: own.memory.or(together.memory) };
     let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();
     let meta = &pod.metadata;
-    Some(Tenant {
+    Some(NodePod {
         uid: PodUid::new(meta.uid.as_deref()?),
         name: format!("{}/{}", meta.namespace.as_deref()?, meta.name.as_deref()?).into(),
         priority: spec.priority.unwrap_or(0),
-        asks: requested.with(overhead, u64::saturating_add),
-        since: status.and_then(|status| status.start_time),
+        requests: requested.combine(overhead, u64::saturating_add),
+        started_at: status.and_then(|status| status.start_time),
         budgets: (0..budgets.len()).filter(|at| covers(&budgets[*at], meta)).collect(),
-        is_coming: false,
+        is_nominated: false,
     })
 }

@@ -13,13 +13,13 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;
 
-use super::environment::{Environment, PluginMay};
+use super::environment::{Environment, PluginTerminal};
 use super::explain;
 use super::link::Hook;
 
 /// Runs the user's plugin, if any, and replaces it with the credentials it prints. Returns their expiry time. `on_run`
 /// is called when the plugin starts (true) and exits (false).
-pub(super) async fn log_in(
+pub(super) async fn run_exec_plugin(
     user: &mut AuthInfo,
     environment: &Environment,
     on_run: Option<&Hook<bool>>,
@@ -41,9 +41,9 @@ pub(super) async fn log_in(
 }
 
 /// A guard that reserves the terminal for the plugin, and releases it even if the caller is cancelled.
-struct Talk<'a>(Option<&'a Hook<bool>>);
+struct TerminalGuard<'a>(Option<&'a Hook<bool>>);
 
-impl<'a> Talk<'a> {
+impl<'a> TerminalGuard<'a> {
     fn begin(on_run: Option<&'a Hook<bool>>) -> Self {
         if let Some(hook) = on_run {
             hook(&true);
@@ -52,7 +52,7 @@ impl<'a> Talk<'a> {
     }
 }
 
-impl Drop for Talk<'_> {
+impl Drop for TerminalGuard<'_> {
     fn drop(&mut self) {
         if let Some(hook) = self.0 {
             hook(&false);
@@ -80,7 +80,7 @@ fn name(exec: &ExecConfig) -> &str {
 }
 
 async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<bool>>) -> Result<Status, String> {
-    let terminal = environment.plugin_may == PluginMay::Ask;
+    let terminal = environment.plugin_terminal == PluginTerminal::Interactive;
     let interactive = match exec.interactive_mode {
         Some(ExecInteractiveMode::Never) => false,
         Some(ExecInteractiveMode::Always) if !terminal => {
@@ -89,9 +89,13 @@ async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<
         _ => terminal,
     };
     let mut command = command(exec, interactive)?;
-    command.stderr(if environment.plugin_may == PluginMay::KeepQuiet { Stdio::null() } else { Stdio::inherit() });
-    let guard = Talk::begin(on_run);
-    let child = command.spawn().map_err(|error| not_started(exec, &error))?;
+    command.stderr(if environment.plugin_terminal == PluginTerminal::Silent {
+        Stdio::null()
+    } else {
+        Stdio::inherit()
+    });
+    let guard = TerminalGuard::begin(on_run);
+    let child = command.spawn().map_err(|error| spawn_error(exec, &error))?;
     let output = child.wait_with_output().await;
     drop(guard);
     let output = output.map_err(|error| format!("credential plugin \"{}\" cannot be read: {error}", name(exec)))?;
@@ -126,7 +130,7 @@ fn command(exec: &ExecConfig, interactive: bool) -> Result<Command, String> {
     Ok(command)
 }
 
-fn not_started(exec: &ExecConfig, error: &std::io::Error) -> String {
+fn spawn_error(exec: &ExecConfig, error: &std::io::Error) -> String {
     let hint = exec.install_hint.as_deref().map(explain::one_line).filter(|hint| !hint.is_empty());
     let hint = hint.map_or_else(String::new, |hint| format!(" ({hint})"));
     match error.kind() {
@@ -157,7 +161,7 @@ mod tests {
     async fn a_token_replaces_the_plugin() {
         let status = json!({"token": "t", "expirationTimestamp": "2030-01-02T03:04:05Z"});
         let mut user = user(&printing(&status));
-        let end = log_in(&mut user, &Environment::default(), None).await.unwrap();
+        let end = run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap();
         assert_eq!(end, Some("2030-01-02T03:04:05Z".parse().unwrap()));
         assert!(user.token.is_some() && user.exec.is_none());
     }
@@ -166,7 +170,7 @@ mod tests {
     async fn a_certificate_is_passed_on_as_data() {
         let status = json!({"clientCertificateData": "PEM", "clientKeyData": "KEY"});
         let mut user = user(&printing(&status));
-        assert_eq!(log_in(&mut user, &Environment::default(), None).await.unwrap(), None);
+        assert_eq!(run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap(), None);
         assert_eq!(user.client_certificate_data.as_deref(), Some("UEVN"));
         assert!(user.client_key_data.is_some() && user.token.is_none());
     }
@@ -180,32 +184,32 @@ mod tests {
             esac
             echo "{status: {token: $WHO}}""#;
         let mut user = user(script);
-        log_in(&mut user, &Environment::default(), None).await.unwrap();
+        run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap();
         assert!(user.token.is_some());
     }
 
     #[tokio::test]
     async fn failures_name_the_plugin_and_the_cause() {
         let mut failing = user("exit 3");
-        let reason = log_in(&mut failing, &Environment::default(), None).await.unwrap_err();
+        let reason = run_exec_plugin(&mut failing, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" failed (exit status: 3)");
 
         let mut silent = user("echo s3cret-but-no-credential");
-        let reason = log_in(&mut silent, &Environment::default(), None).await.unwrap_err();
+        let reason = run_exec_plugin(&mut silent, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" did not print an ExecCredential with a status");
 
         let mut empty = user("echo '{status: {}}'");
-        let reason = log_in(&mut empty, &Environment::default(), None).await.unwrap_err();
+        let reason = run_exec_plugin(&mut empty, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" returned neither a token nor a certificate");
 
         let mut absent = user("");
         absent.exec.as_mut().unwrap().command = Some("no-such-plugin".to_owned());
-        let reason = log_in(&mut absent, &Environment::default(), None).await.unwrap_err();
+        let reason = run_exec_plugin(&mut absent, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"no-such-plugin\" is not installed (install sh)");
 
         let mut asking = user("");
         asking.exec.as_mut().unwrap().interactive_mode = Some(ExecInteractiveMode::Always);
-        let reason = log_in(&mut asking, &Environment::default(), None).await.unwrap_err();
+        let reason = run_exec_plugin(&mut asking, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" is interactive, but stdin is not a terminal");
     }
 
@@ -214,12 +218,12 @@ mod tests {
         let heard = Arc::new(Mutex::new(Vec::new()));
         let hear = Arc::clone(&heard);
         let hook: Hook<bool> = Arc::new(move |on_run: &bool| hear.lock().unwrap().push(*on_run));
-        log_in(&mut user("exit 1"), &Environment::default(), Some(&hook)).await.unwrap_err();
+        run_exec_plugin(&mut user("exit 1"), &Environment::default(), Some(&hook)).await.unwrap_err();
         assert_eq!(*heard.lock().unwrap(), [true, false]);
 
         let mut waiting = user("exec sleep 1000");
         let nobody = Environment::default();
-        let logging_in = log_in(&mut waiting, &nobody, Some(&hook));
+        let logging_in = run_exec_plugin(&mut waiting, &nobody, Some(&hook));
         let given_up = tokio::time::timeout(std::time::Duration::from_millis(1), logging_in);
         assert!(given_up.await.is_err());
         assert_eq!(*heard.lock().unwrap(), [true, false, true, false]);

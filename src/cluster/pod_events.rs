@@ -9,23 +9,23 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde_json::Error;
 use serde_json::value::RawValue;
 
-use super::pod_fields::{FAILURE, POD};
+use super::pod_fields::{ERROR_STATUS, POD};
 use super::protobuf::{self, Field};
-use super::seen_pod::SeenPod;
+use super::seen_pod::PartialPod;
 
 /// The stream ends at the first decoding error. A truncated final event is dropped.
 pub(super) type Events = BoxStream<'static, kube::Result<Event>>;
 
 pub(super) enum Event {
-    Seen(SeenPod),
-    Deleted(SeenPod),
+    Applied(PartialPod),
+    Deleted(PartialPod),
     /// Carries only a new `resourceVersion`.
-    Bookmark(SeenPod),
+    Bookmark(PartialPod),
     Failed(Status),
 }
 
 /// Maximum frame size, well above etcd's 1.5 MB object limit.
-const LONGEST: usize = 16 << 20;
+const MAX_FRAME_LEN: usize = 16 << 20;
 
 pub(super) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: bool) -> Events {
     let events = stream::try_unfold((body, BytesMut::new()), move |(mut body, mut buffer)| async move {
@@ -44,7 +44,7 @@ pub(super) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: b
 /// Decodes one frame, which starts with a four-byte length.
 fn frame(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
     let Some(length) = buffer.first_chunk().map(|length| u32::from_be_bytes(*length)) else { return Ok(None) };
-    let length = usize::try_from(length).ok().filter(|length| *length <= LONGEST);
+    let length = usize::try_from(length).ok().filter(|length| *length <= MAX_FRAME_LEN);
     let end = 4 + length.ok_or_else(|| Error::custom("watch event is too large"))?;
     if buffer.len() < end {
         return Ok(None);
@@ -75,10 +75,10 @@ enum Object<'a> {
 impl Object<'_> {
     fn event(&self, kind: &str) -> Result<Event, Error> {
         match kind {
-            "ADDED" | "MODIFIED" => self.read(POD).map(Event::Seen),
+            "ADDED" | "MODIFIED" => self.read(POD).map(Event::Applied),
             "DELETED" => self.read(POD).map(Event::Deleted),
             "BOOKMARK" => self.read(POD).map(Event::Bookmark),
-            "ERROR" => self.read(FAILURE).map(Event::Failed),
+            "ERROR" => self.read(ERROR_STATUS).map(Event::Failed),
             _ => Err(Error::custom("unknown watch event type")),
         }
     }
@@ -104,7 +104,7 @@ mod tests {
     async fn told(bytes: &'static [u8], piece: usize, is_protobuf: bool) -> Vec<String> {
         let body = stream::iter(bytes.chunks(piece).map(|piece| Ok(Bytes::from(piece)))).boxed();
         let short = |event| match event {
-            Ok(Event::Seen(pod)) => format!("+{}", pod.metadata.name.unwrap()),
+            Ok(Event::Applied(pod)) => format!("+{}", pod.metadata.name.unwrap()),
             Ok(Event::Deleted(pod)) => format!("-{}", pod.metadata.name.unwrap()),
             Ok(Event::Bookmark(pod)) => pod.metadata.resource_version.map(|_| "version".to_owned()).unwrap(),
             Ok(Event::Failed(status)) => status.code.to_string(),

@@ -2,7 +2,7 @@
 //! stable.
 
 use super::protobuf::Field;
-use super::protobuf::Kind::{Amount, List, Map, Message, Number, Text, Time, Truth};
+use super::protobuf::Kind::{Bool, List, Map, Message, Number, Quantity, Text, Time};
 
 /// A page of a list.
 pub(super) const PAGE: &[Field] = &[Field(1, "metadata", Message(LIST)), Field(2, "items", List(&Message(POD)))];
@@ -25,25 +25,25 @@ const META: &[Field] = &[
     Field(17, "managedFields", List(&Message(MANAGED_FIELDS))),
 ];
 const MANAGED_FIELDS: &[Field] = &[Field(1, "manager", Text), Field(4, "time", Time), Field(8, "subresource", Text)];
-const OWNER: &[Field] = &[Field(4, "uid", Text), Field(6, "controller", Truth)];
+const OWNER: &[Field] = &[Field(4, "uid", Text), Field(6, "controller", Bool)];
 
 const SPEC: &[Field] = &[
     Field(10, "nodeName", Text),
     Field(36, "os", Message(&[Field(1, "name", Text)])),
-    Field(40, "resources", Message(BLOCK)),
+    Field(40, "resources", Message(RESOURCE_REQUIREMENTS)),
     Field(25, "priority", Number),
     Field(31, "preemptionPolicy", Text),
     Field(2, "containers", List(&Message(CONTAINER))),
     Field(20, "initContainers", List(&Message(CONTAINER))),
-    Field(32, "overhead", Map(&Amount)),
+    Field(32, "overhead", Map(&Quantity)),
 ];
 const CONTAINER: &[Field] = &[
     Field(1, "name", Text),
     Field(24, "restartPolicy", Text),
     Field(23, "resizePolicy", List(&Message(&[Field(1, "resourceName", Text), Field(2, "restartPolicy", Text)]))),
-    Field(8, "resources", Message(BLOCK)),
+    Field(8, "resources", Message(RESOURCE_REQUIREMENTS)),
 ];
-const BLOCK: &[Field] = &[Field(2, "requests", Map(&Amount)), Field(1, "limits", Map(&Amount))];
+const RESOURCE_REQUIREMENTS: &[Field] = &[Field(2, "requests", Map(&Quantity)), Field(1, "limits", Map(&Quantity))];
 
 const STATUS: &[Field] = &[
     Field(1, "phase", Text),
@@ -64,12 +64,12 @@ const CONDITION: &[Field] = &[
 ];
 const CONTAINER_STATUS: &[Field] = &[
     Field(1, "name", Text),
-    Field(4, "ready", Truth),
+    Field(4, "ready", Bool),
     Field(5, "restartCount", Number),
     Field(2, "state", Message(STATE)),
     Field(3, "lastState", Message(STATE)),
-    Field(10, "allocatedResources", Map(&Amount)),
-    Field(11, "resources", Message(BLOCK)),
+    Field(10, "allocatedResources", Map(&Quantity)),
+    Field(11, "resources", Message(RESOURCE_REQUIREMENTS)),
 ];
 const STATE: &[Field] = &[
     Field(1, "waiting", Message(&[Field(1, "reason", Text)])),
@@ -82,7 +82,7 @@ const STATE: &[Field] = &[
 ];
 
 /// `metav1.Status`, the body of an error response.
-pub(super) const FAILURE: &[Field] = &[
+pub(super) const ERROR_STATUS: &[Field] = &[
     Field(2, "status", Text),
     Field(3, "message", Text),
     Field(4, "reason", Text),

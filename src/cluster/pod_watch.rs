@@ -10,12 +10,12 @@ use futures::stream::{self, BoxStream, StreamExt};
 use kube::api::WatchParams;
 use tokio::time::Instant;
 
-use super::comeback::READS_ROLES;
-use super::kube_cluster::{View, list_pods};
+use super::comeback::AUTH_GRACE_PERIOD;
+use super::kube_cluster::{PodProjection, list_pods};
 use super::pod_events::{Event, Events};
 use super::pods_api::PodsApi;
-use super::seen_pod::{Names, SeenPod};
-use super::{ClusterError, Listing, PodChange};
+use super::seen_pod::{PartialPod, StringInterner};
+use super::{ClusterError, PodListing, PodWatchEvent};
 use crate::core::backoff::Backoff;
 use crate::core::pod::PodUid;
 
@@ -23,17 +23,17 @@ use crate::core::pod::PodUid;
 pub(super) const WATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(5) };
 
 /// Delay before reopening a watch, to avoid a hot loop if an intermediary closes every watch immediately.
-const REOPEN_WAIT: Duration = Duration::from_millis(100);
+const REOPEN_DELAY: Duration = Duration::from_millis(100);
 
 /// The watch's `timeoutSeconds`. A connection that stays silent for longer is considered dead and is closed.
 const WATCH_SECONDS: u32 = 280;
 
 /// Timeout for the response headers, which the server sends before any event.
-const OPENS_WITHIN: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// After this many consecutive empty watches, fall back to polling: an intermediary is closing watches before events
 /// arrive.
-const MOST_EMPTY: u32 = 3;
+const MAX_EMPTY_WATCHES: u32 = 3;
 
 enum State {
     /// List all pods.
@@ -47,47 +47,47 @@ enum State {
         events: Events,
         opened: Instant,
     },
-    Over,
+    Done,
 }
 
 struct Watch<P> {
     api: PodsApi,
     selector: String,
-    names: Names,
-    view: View<P>,
+    names: StringInterner,
+    view: PodProjection<P>,
     state: State,
     failures: u32,
     /// Consecutive watches that ended early without events.
     empty: u32,
-    refused_since: Option<Instant>,
+    forbidden_since: Option<Instant>,
     /// Delay before the next step.
     pause: Option<Duration>,
-    ready: VecDeque<PodChange<P>>,
+    queue: VecDeque<PodWatchEvent<P>>,
 }
 
 /// Watches the pods that match `selector`. The first event is a complete list: `from`, or a new one.
 pub(super) fn watch<P: Send + 'static>(
     api: PodsApi,
     selector: String,
-    names: Names,
-    view: View<P>,
-    from: Option<Listing<P>>,
-) -> BoxStream<'static, PodChange<P>> {
-    let (failures, empty, refused_since, pause) = (0, 0, None, None);
-    let (state, ready) = (State::List, VecDeque::new());
-    let mut watch = Watch { api, selector, names, view, state, failures, empty, refused_since, pause, ready };
+    names: StringInterner,
+    view: PodProjection<P>,
+    from: Option<PodListing<P>>,
+) -> BoxStream<'static, PodWatchEvent<P>> {
+    let (failures, empty, forbidden_since, pause) = (0, 0, None, None);
+    let (state, queue) = (State::List, VecDeque::new());
+    let mut watch = Watch { api, selector, names, view, state, failures, empty, forbidden_since, pause, queue };
     if let Some(listing) = from {
         watch.state = watch.begin(listing);
     }
     stream::unfold(watch, |mut watch| async move {
         loop {
-            if let Some(change) = watch.ready.pop_front() {
+            if let Some(change) = watch.queue.pop_front() {
                 return Some((change, watch));
             }
             if let Some(pause) = watch.pause.take() {
                 tokio::time::sleep(pause).await;
             }
-            watch = watch.turn().await?;
+            watch = watch.step().await?;
         }
     })
     // Consumers poll again after the stream has ended.
@@ -97,12 +97,12 @@ pub(super) fn watch<P: Send + 'static>(
 
 impl<P: Send + 'static> Watch<P> {
     /// Advances the state machine by one list, connection or event. `None` once the watch has ended.
-    async fn turn(mut self) -> Option<Self> {
-        self.state = match std::mem::replace(&mut self.state, State::Over) {
+    async fn step(mut self) -> Option<Self> {
+        self.state = match std::mem::replace(&mut self.state, State::Done) {
             State::List => self.list().await,
             State::Open { version } => self.open(version).await,
             State::Watching { version, events, opened } => self.next(version, events, opened).await,
-            State::Over => return None,
+            State::Done => return None,
         };
         Some(self)
     }
@@ -110,9 +110,9 @@ impl<P: Send + 'static> Watch<P> {
     async fn list(&mut self) -> State {
         match list_pods(&self.api, &self.selector, &self.names, self.view).await {
             Ok(listing) => self.begin(listing),
-            Err(error @ ClusterError::Forbidden { .. }) => self.refused(error.to_string(), State::List),
+            Err(error @ ClusterError::Forbidden { .. }) => self.on_forbidden(error.to_string(), State::List),
             Err(error @ ClusterError::Unknown { .. }) => {
-                self.ready.push_back(PodChange::Blind(error.to_string()));
+                self.queue.push_back(PodWatchEvent::Disconnected(error.to_string()));
                 self.back_off();
                 State::List
             }
@@ -120,35 +120,35 @@ impl<P: Send + 'static> Watch<P> {
     }
 
     /// Emits the list and continues from its version.
-    fn begin(&mut self, Listing { pods, version }: Listing<P>) -> State {
-        (self.failures, self.refused_since) = (0, None);
-        self.ready.push_back(PodChange::Connected);
-        self.ready.push_back(PodChange::Listed(pods));
+    fn begin(&mut self, PodListing { pods, version }: PodListing<P>) -> State {
+        (self.failures, self.forbidden_since) = (0, None);
+        self.queue.push_back(PodWatchEvent::Connected);
+        self.queue.push_back(PodWatchEvent::Listed(pods));
         State::Open { version }
     }
 
     async fn open(&mut self, version: String) -> State {
         let params = WatchParams::default().labels(&self.selector).timeout(WATCH_SECONDS);
-        let opened = tokio::time::timeout(OPENS_WITHIN, self.api.watch(&params, &version)).await;
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, self.api.watch(&params, &version)).await;
         let Ok(opened) = opened else {
-            self.ready.push_back(PodChange::Blind("timed out opening the pod watch".to_owned()));
+            self.queue.push_back(PodWatchEvent::Disconnected("timed out opening the pod watch".to_owned()));
             self.back_off();
             return State::Open { version };
         };
         match opened {
             Ok(events) => {
                 if self.failures > 0 {
-                    self.ready.push_back(PodChange::Connected);
+                    self.queue.push_back(PodWatchEvent::Connected);
                 }
-                (self.failures, self.refused_since) = (0, None);
+                (self.failures, self.forbidden_since) = (0, None);
                 State::Watching { version, events, opened: Instant::now() }
             }
             Err(kube::Error::Api(status)) if status.code == 410 => self.expired(),
-            Err(error @ kube::Error::Api(_)) if is_refusal(&error) => {
-                self.refused(super::explain::explain(&error), State::Open { version })
+            Err(error @ kube::Error::Api(_)) if is_auth_error(&error) => {
+                self.on_forbidden(super::explain::explain(&error), State::Open { version })
             }
             Err(error) => {
-                self.ready.push_back(PodChange::Blind(super::explain::explain(&error)));
+                self.queue.push_back(PodWatchEvent::Disconnected(super::explain::explain(&error)));
                 self.back_off();
                 State::Open { version }
             }
@@ -159,23 +159,23 @@ impl<P: Send + 'static> Watch<P> {
         let silence = Duration::from_secs(u64::from(WATCH_SECONDS) + 20);
         let next = tokio::time::timeout(silence, events.next());
         let event = next.await.unwrap_or_default();
-        if matches!(event, Some(Ok(Event::Seen(_) | Event::Deleted(_)))) {
+        if matches!(event, Some(Ok(Event::Applied(_) | Event::Deleted(_)))) {
             self.empty = 0;
         }
         match event {
             None | Some(Err(_)) => self.ended(version, opened),
-            Some(Ok(Event::Seen(pod))) => {
-                remember(&mut version, &pod);
-                self.ready.extend((self.view)(&pod, &self.names).map(PodChange::Seen));
+            Some(Ok(Event::Applied(pod))) => {
+                update_version(&mut version, &pod);
+                self.queue.extend((self.view)(&pod, &self.names).map(PodWatchEvent::Applied));
                 State::Watching { version, events, opened }
             }
             Some(Ok(Event::Deleted(pod))) => {
-                remember(&mut version, &pod);
-                self.ready.extend(pod.metadata.uid.as_deref().map(|uid| PodChange::Deleted(PodUid::new(uid))));
+                update_version(&mut version, &pod);
+                self.queue.extend(pod.metadata.uid.as_deref().map(|uid| PodWatchEvent::Deleted(PodUid::new(uid))));
                 State::Watching { version, events, opened }
             }
             Some(Ok(Event::Bookmark(bookmark))) => {
-                remember(&mut version, &bookmark);
+                update_version(&mut version, &bookmark);
                 State::Watching { version, events, opened }
             }
             // Any error event, including 410 Expired, requires a relist.
@@ -183,7 +183,7 @@ impl<P: Send + 'static> Watch<P> {
                 if status.code == 410 {
                     return self.expired();
                 }
-                self.ready.push_back(PodChange::Blind(super::explain::one_line(&status.message)));
+                self.queue.push_back(PodWatchEvent::Disconnected(super::explain::one_line(&status.message)));
                 self.back_off();
                 State::List
             }
@@ -197,37 +197,37 @@ impl<P: Send + 'static> Watch<P> {
         } else {
             self.empty = 0;
         }
-        if self.empty < MOST_EMPTY {
-            self.pause = Some(REOPEN_WAIT);
+        if self.empty < MAX_EMPTY_WATCHES {
+            self.pause = Some(REOPEN_DELAY);
             return State::Open { version };
         }
-        self.list_slowly()
+        self.poll_fallback()
     }
 
     /// Relists after a 410.
     fn expired(&mut self) -> State {
         self.empty += 1;
-        if self.empty < MOST_EMPTY {
-            self.pause = Some(REOPEN_WAIT);
+        if self.empty < MAX_EMPTY_WATCHES {
+            self.pause = Some(REOPEN_DELAY);
             return State::List;
         }
-        self.list_slowly()
+        self.poll_fallback()
     }
 
     /// Falls back to polling when watches keep failing.
-    fn list_slowly(&mut self) -> State {
-        self.pause = Some(WATCH_BACKOFF.delay(self.empty.saturating_sub(MOST_EMPTY).min(2)));
+    fn poll_fallback(&mut self) -> State {
+        self.pause = Some(WATCH_BACKOFF.delay(self.empty.saturating_sub(MAX_EMPTY_WATCHES).min(2)));
         State::List
     }
 
     /// Reports a 401 or 403 as a disconnection until it outlasts the restart grace period.
-    fn refused(&mut self, reason: String, again: State) -> State {
-        let since = *self.refused_since.get_or_insert_with(Instant::now);
-        if since.elapsed() >= READS_ROLES {
-            self.ready.push_back(PodChange::Refused(reason));
-            return State::Over;
+    fn on_forbidden(&mut self, reason: String, again: State) -> State {
+        let since = *self.forbidden_since.get_or_insert_with(Instant::now);
+        if since.elapsed() >= AUTH_GRACE_PERIOD {
+            self.queue.push_back(PodWatchEvent::Forbidden(reason));
+            return State::Done;
         }
-        self.ready.push_back(PodChange::Blind(reason));
+        self.queue.push_back(PodWatchEvent::Disconnected(reason));
         self.back_off();
         again
     }
@@ -239,11 +239,11 @@ impl<P: Send + 'static> Watch<P> {
     }
 }
 
-fn is_refusal(error: &kube::Error) -> bool {
+fn is_auth_error(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.code == 401)
 }
 
-fn remember(version: &mut String, pod: &SeenPod) {
+fn update_version(version: &mut String, pod: &PartialPod) {
     if let Some(seen) = &pod.metadata.resource_version {
         version.clear();
         version.push_str(seen);

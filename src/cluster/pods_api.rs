@@ -1,4 +1,4 @@
-//! Pod requests that return [`SeenPod`]s instead of manifests. The requests match kube's `Api<Pod>`, but potentially
+//! Pod requests that return [`PartialPod`]s instead of manifests. The requests match kube's `Api<Pod>`, but potentially
 //! large responses use protobuf, which is a third of the size and cheaper for the server.
 
 use bytes::Bytes;
@@ -16,24 +16,25 @@ use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 use serde_json::{Value, json};
 
 use super::pod_events::{self, Events};
-use super::pod_fields::{FAILURE, PAGE, POD};
+use super::pod_fields::{ERROR_STATUS, PAGE, POD};
 use super::protobuf::{self, Field, PROTOBUF};
-use super::seen_pod::SeenPod;
-use super::turns::asked_pause;
+use super::seen_pod::PartialPod;
+use super::turns::retry_after;
 
 /// Prefers protobuf, with JSON as the fallback.
-const EITHER: HeaderValue = HeaderValue::from_static("application/vnd.kubernetes.protobuf,application/json");
+const ACCEPT_PROTOBUF_OR_JSON: HeaderValue =
+    HeaderValue::from_static("application/vnd.kubernetes.protobuf,application/json");
 
 /// The pods of one namespace, or of all.
 #[derive(Clone)]
 pub(super) struct PodsApi {
     client: Client,
-    calls: Calls,
+    requests: Calls,
 }
 
 /// A page of a list.
 #[derive(Debug, Deserialize)]
-pub(super) struct Page<P = SeenPod> {
+pub(super) struct Page<P = PartialPod> {
     #[serde(default)]
     pub metadata: PageMeta,
     pub items: Option<Vec<P>>,
@@ -49,51 +50,51 @@ pub(super) struct PageMeta {
 
 impl PodsApi {
     pub(super) fn new(client: &Client, namespace: &str) -> Self {
-        Self { client: client.clone(), calls: Calls::new(Pod::url_path(&(), Some(namespace))) }
+        Self { client: client.clone(), requests: Calls::new(Pod::url_path(&(), Some(namespace))) }
     }
 
-    pub(super) fn everywhere(client: &Client) -> Self {
-        Self { client: client.clone(), calls: Calls::new(Pod::url_path(&(), None)) }
+    pub(super) fn all_namespaces(client: &Client) -> Self {
+        Self { client: client.clone(), requests: Calls::new(Pod::url_path(&(), None)) }
     }
 
     pub(super) async fn list(&self, params: &ListParams) -> kube::Result<Page> {
         self.page(params).await?.read(PAGE)
     }
 
-    pub(super) async fn page(&self, params: &ListParams) -> kube::Result<Unread> {
-        self.ask(named("list", self.calls.list(params))?).await
+    pub(super) async fn page(&self, params: &ListParams) -> kube::Result<RawResponse> {
+        self.fetch(with_operation("list", self.requests.list(params))?).await
     }
 
-    pub(super) async fn get(&self, name: &str) -> kube::Result<Option<SeenPod>> {
-        match self.client.request(named("get", self.calls.get(name, &GetParams::default()))?).await {
+    pub(super) async fn get(&self, name: &str) -> kube::Result<Option<PartialPod>> {
+        match self.client.request(with_operation("get", self.requests.get(name, &GetParams::default()))?).await {
             Ok(pod) => Ok(Some(pod)),
             Err(kube::Error::Api(status)) if status.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    pub(super) async fn resize(&self, name: &str, params: &PatchParams, body: Value) -> kube::Result<SeenPod> {
-        let request = self.calls.patch_subresource("resize", name, params, &Patch::Strategic(body));
-        self.ask(named("patch_subresource", request)?).await?.read(POD)
+    pub(super) async fn resize(&self, name: &str, params: &PatchParams, body: Value) -> kube::Result<PartialPod> {
+        let request = self.requests.patch_subresource("resize", name, params, &Patch::Strategic(body));
+        self.fetch(with_operation("patch_subresource", request)?).await?.read(POD)
     }
 
     pub(super) async fn watch(&self, params: &WatchParams, version: &str) -> kube::Result<Events> {
-        let mut request = named("watch", self.calls.watch(params, version))?;
+        let mut request = with_operation("watch", self.requests.watch(params, version))?;
         // Since 1.37 the server would gzip each event separately, and the client decompresses only the first.
         request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         let (parts, body) = self.send(request).await?.into_parts();
         Ok(pod_events::read(body.into_data_stream().boxed(), is_protobuf(&parts.headers)))
     }
 
-    async fn ask(&self, request: Request<Vec<u8>>) -> kube::Result<Unread> {
-        Unread::of(self.send(request).await?).await
+    async fn fetch(&self, request: Request<Vec<u8>>) -> kube::Result<RawResponse> {
+        RawResponse::of(self.send(request).await?).await
     }
 
     async fn send(&self, mut request: Request<Vec<u8>>) -> kube::Result<Response<Body>> {
-        request.headers_mut().insert(ACCEPT, EITHER);
+        request.headers_mut().insert(ACCEPT, ACCEPT_PROTOBUF_OR_JSON);
         let response = self.client.send(request.map(Body::from)).await?;
         if response.status().is_client_error() || response.status().is_server_error() {
-            return Err(kube::Error::Api(Unread::of(response).await?.failure().boxed()));
+            return Err(kube::Error::Api(RawResponse::of(response).await?.failure().boxed()));
         }
         Ok(response)
     }
@@ -104,22 +105,22 @@ fn is_protobuf(headers: &HeaderMap) -> bool {
 }
 
 /// An undecoded response. Decoding is deferred so that it overlaps with fetching the next page.
-pub(super) struct Unread(Response<Bytes>);
+pub(super) struct RawResponse(Response<Bytes>);
 
-impl Unread {
+impl RawResponse {
     async fn of(response: Response<Body>) -> kube::Result<Self> {
         let (parts, body) = response.into_parts();
         Ok(Self(Response::from_parts(parts, body.collect().await?.to_bytes())))
     }
 
     fn failure(&self) -> Status {
-        let mut failure = self.read(FAILURE).unwrap_or_else(|_| {
+        let mut failure = self.read(ERROR_STATUS).unwrap_or_else(|_| {
             let text = String::from_utf8_lossy(self.0.body());
             Status::failure(text.trim(), "Failed to parse error data").with_code(self.0.status().as_u16())
         });
         // API Priority and Fairness responds in plain text, with the delay in `Retry-After`.
         if self.0.status() == StatusCode::TOO_MANY_REQUESTS {
-            let seconds = asked_pause(self.0.headers()).as_secs();
+            let seconds = retry_after(self.0.headers()).as_secs();
             failure.details = serde_json::from_value(json!({"retryAfterSeconds": seconds})).ok();
         }
         failure
@@ -134,7 +135,7 @@ impl Unread {
         Ok(self.read::<Page<IgnoredAny>>(PAGE)?.metadata)
     }
 
-    pub(super) fn pods(&self) -> kube::Result<Vec<SeenPod>> {
+    pub(super) fn pods(&self) -> kube::Result<Vec<PartialPod>> {
         Ok(self.read::<Page>(PAGE)?.items.unwrap_or_default())
     }
 
@@ -150,7 +151,7 @@ impl Unread {
 }
 
 /// Sets the operation name for kube's tracing.
-fn named(
+fn with_operation(
     name: &'static str,
     request: Result<Request<Vec<u8>>, kube::core::request::Error>,
 ) -> kube::Result<Request<Vec<u8>>> {

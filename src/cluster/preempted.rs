@@ -9,31 +9,34 @@ use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 
 use super::ClusterError;
-use super::watched::Watched;
+use super::watched::Reflector;
 use crate::core::pod::PodUid;
 
-const ONLY: &str = "reason=Preempted";
+const PREEMPTED_SELECTOR: &str = "reason=Preempted";
 
-pub(super) fn watch(client: &Client) -> Watched<Event> {
-    Watched::of(Api::<Event>::all(client.clone()), Config::default().fields(ONLY), |event| Some(event.clone()))
+pub(super) fn watch(client: &Client) -> Reflector<Event> {
+    Reflector::of(Api::<Event>::all(client.clone()), Config::default().fields(PREEMPTED_SELECTOR), |event| {
+        Some(event.clone())
+    })
 }
 
 pub(super) async fn preempted(
     client: &Client,
-    watched: Option<&Watched<Event>>,
+    watched: Option<&Reflector<Event>>,
     namespace: &str,
     by: &[PodUid],
     since: Timestamp,
 ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
     let by = by.iter().map(|uid| &*uid.0).collect::<BTreeSet<_>>();
-    let fits =
-        |event: &Event| event.metadata.creation_timestamp.as_ref().is_none_or(|at| at.0 >= since) && is_for(event, &by);
+    let fits = |event: &Event| {
+        event.metadata.creation_timestamp.as_ref().is_none_or(|at| at.0 >= since) && is_preempted_by(event, &by)
+    };
     if let Some(watched) = watched
-        && let Some(events) = watched.all(fits).await
+        && let Some(events) = watched.list(fits).await
     {
-        return Ok(events.iter().map(left).collect());
+        return Ok(events.iter().map(victim).collect());
     }
-    let params = ListParams::default().fields(ONLY);
+    let params = ListParams::default().fields(PREEMPTED_SELECTOR);
     let events = match Api::<Event>::all(client.clone()).list(&params).await {
         Err(kube::Error::Api(status)) if status.code == 403 => {
             Api::<Event>::namespaced(client.clone(), namespace).list(&params).await
@@ -41,17 +44,17 @@ pub(super) async fn preempted(
         answer => answer,
     };
     let events = events.map_err(|error| ClusterError::of("cannot list preemption events", &error))?;
-    Ok(events.items.iter().filter(|event| fits(event)).map(left).collect())
+    Ok(events.items.iter().filter(|event| fits(event)).map(victim).collect())
 }
 
 /// Whether one of `by` is the preemptor. It is the related object, and is named in `Preempted by pod UID on node …`.
-fn is_for(event: &Event, by: &BTreeSet<&str>) -> bool {
+fn is_preempted_by(event: &Event, by: &BTreeSet<&str>) -> bool {
     let related = event.related.as_ref().and_then(|related| related.uid.as_deref());
     let mut words = event.message.as_deref().unwrap_or_default().split_whitespace();
     related.is_some_and(|uid| by.contains(uid)) || words.any(|word| by.contains(word))
 }
 
-fn left(event: &Event) -> (PodUid, String) {
+fn victim(event: &Event) -> (PodUid, String) {
     let pod = &event.involved_object;
     let name = format!("{}/{}", pod.namespace.as_deref().unwrap_or_default(), pod.name.as_deref().unwrap_or_default());
     (PodUid::new(pod.uid.as_deref().unwrap_or(&name)), name)

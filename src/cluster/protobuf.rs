@@ -17,9 +17,9 @@ const MAGIC: &[u8] = b"k8s\0";
 pub(super) enum Kind {
     Text,
     Number,
-    Truth,
+    Bool,
     /// A `Quantity`, decoded as a string.
-    Amount,
+    Quantity,
     Time,
     Message(&'static [Field]),
     List(&'static Self),
@@ -38,12 +38,12 @@ pub(super) fn read<'de, T: Deserialize<'de>>(body: &'de [u8], fields: &'static [
 
 /// Splits a watch event into its type and its enveloped object.
 pub(super) fn event(frame: &[u8]) -> Result<(&str, &[u8]), Error> {
-    let field = |message, number| find(message, number)?.ok_or_else(cut);
+    let field = |message, number| find(message, number)?.ok_or_else(truncated);
     Ok((field(frame, 1)?.text()?, field(field(frame, 2)?.bytes(), 1)?.bytes()))
 }
 
 /// Whether the body contains a complete object.
-pub(super) fn is_whole(body: &[u8]) -> bool {
+pub(super) fn has_complete_object(body: &[u8]) -> bool {
     object(body).is_ok()
 }
 
@@ -85,13 +85,13 @@ impl<'de> Raw<'de> {
     }
 }
 
-fn cut() -> Error {
+fn truncated() -> Error {
     Error::custom("the response is truncated")
 }
 
 fn take<'de>(rest: &mut &'de [u8], count: u64) -> Result<&'de [u8], Error> {
     let count = usize::try_from(count).map_err(Error::custom)?;
-    let (taken, left) = rest.split_at_checked(count).ok_or_else(cut)?;
+    let (taken, left) = rest.split_at_checked(count).ok_or_else(truncated)?;
     *rest = left;
     Ok(taken)
 }
@@ -104,7 +104,7 @@ fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
     }
     let mut value = 0;
     for place in 0..10 {
-        let (byte, left) = rest.split_first().ok_or_else(cut)?;
+        let (byte, left) = rest.split_first().ok_or_else(truncated)?;
         *rest = left;
         value |= u64::from(byte & 0x7f) << (7 * place);
         if byte & 0x80 == 0 {
@@ -158,15 +158,15 @@ struct Value<'a, 'de> {
     kind: Kind,
     raw: Raw<'de>,
     /// The remaining elements of a repeated field. Go encodes them contiguously.
-    more: Option<More<'a, 'de>>,
+    more: Option<RemainingElements<'a, 'de>>,
 }
 
-struct More<'a, 'de> {
+struct RemainingElements<'a, 'de> {
     number: u32,
     rest: &'a mut &'de [u8],
 }
 
-impl<'de> More<'_, 'de> {
+impl<'de> RemainingElements<'_, 'de> {
     fn next(&mut self) -> Result<Option<Raw<'de>>, Error> {
         let mut rest = *self.rest;
         let next = next(&mut rest)?.filter(|(number, _)| *number == self.number);
@@ -184,19 +184,19 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         let Self { kind, raw, more } = self;
         match kind {
             Kind::Text => visitor.visit_borrowed_str(raw.text()?),
-            Kind::Number | Kind::Truth => {
+            Kind::Number | Kind::Bool => {
                 let Raw::Number(number) = raw else { return Err(Error::custom("expected a varint")) };
-                if matches!(kind, Kind::Truth) {
+                if matches!(kind, Kind::Bool) {
                     visitor.visit_bool(number != 0)
                 } else {
                     visitor.visit_i64(number.cast_signed())
                 }
             }
-            Kind::Amount => visitor.visit_borrowed_str(find(raw.bytes(), 1)?.map_or(Ok(""), Raw::text)?),
+            Kind::Quantity => visitor.visit_borrowed_str(find(raw.bytes(), 1)?.map_or(Ok(""), Raw::text)?),
             Kind::Time => visitor.visit_string(time(raw.bytes())?.to_string()),
             Kind::Message(fields) => visitor.visit_map(Message { fields, rest: raw.bytes(), next: None }),
-            Kind::List(kind) => visitor.visit_seq(Many { kind: *kind, first: Some(raw), more, value: raw }),
-            Kind::Map(kind) => visitor.visit_map(Many { kind: *kind, first: Some(raw), more, value: raw }),
+            Kind::List(kind) => visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), more, value: raw }),
+            Kind::Map(kind) => visitor.visit_map(RepeatedAccess { kind: *kind, first: Some(raw), more, value: raw }),
         }
     }
 
@@ -262,25 +262,26 @@ impl<'de> MapAccess<'de> for Message<'de> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
-        let (Field(number, _, kind), raw) = self.next.take().ok_or_else(cut)?;
-        let value = seed.deserialize(Value { kind, raw, more: Some(More { number, rest: &mut self.rest }) })?;
+        let (Field(number, _, kind), raw) = self.next.take().ok_or_else(truncated)?;
+        let value =
+            seed.deserialize(Value { kind, raw, more: Some(RemainingElements { number, rest: &mut self.rest }) })?;
         // Skip the remaining elements of a repeated field that the visitor ignored.
-        let mut more = More { number, rest: &mut self.rest };
+        let mut more = RemainingElements { number, rest: &mut self.rest };
         while more.next()?.is_some() {}
         Ok(value)
     }
 }
 
 /// A list or a map.
-struct Many<'a, 'de> {
+struct RepeatedAccess<'a, 'de> {
     kind: Kind,
     first: Option<Raw<'de>>,
-    more: Option<More<'a, 'de>>,
+    more: Option<RemainingElements<'a, 'de>>,
     /// The value for the last map key.
     value: Raw<'de>,
 }
 
-impl<'de> Many<'_, 'de> {
+impl<'de> RepeatedAccess<'_, 'de> {
     fn next(&mut self) -> Result<Option<Raw<'de>>, Error> {
         match (self.first.take(), &mut self.more) {
             (None, Some(more)) => more.next(),
@@ -289,7 +290,7 @@ impl<'de> Many<'_, 'de> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Many<'_, 'de> {
+impl<'de> SeqAccess<'de> for RepeatedAccess<'_, 'de> {
     type Error = Error;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
@@ -298,7 +299,7 @@ impl<'de> SeqAccess<'de> for Many<'_, 'de> {
     }
 }
 
-impl<'de> MapAccess<'de> for Many<'_, 'de> {
+impl<'de> MapAccess<'de> for RepeatedAccess<'_, 'de> {
     type Error = Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
@@ -318,10 +319,10 @@ mod tests {
     use kube::core::Status;
 
     use super::*;
-    use crate::cluster::nodes::tenant;
-    use crate::cluster::pod_fields::{FAILURE, PAGE};
+    use crate::cluster::nodes::node_pod;
+    use crate::cluster::pod_fields::{ERROR_STATUS, PAGE};
     use crate::cluster::pods_api::Page;
-    use crate::cluster::seen_pod::Names;
+    use crate::cluster::seen_pod::StringInterner;
     use crate::cluster::translate::pod_view;
 
     /// Two pods from a real cluster in both encodings: a restarting pod with a sidecar, and an unschedulable one.
@@ -333,7 +334,7 @@ mod tests {
         let (page, json): (Page, Page) = (read(PODS, PAGE).unwrap(), serde_json::from_slice(AS_JSON).unwrap());
         let views = |page: &Page| {
             let pods = page.items.as_ref().unwrap();
-            pods.iter().map(|pod| pod_view(pod, &Names::default()).unwrap()).collect::<Vec<_>>()
+            pods.iter().map(|pod| pod_view(pod, &StringInterner::default()).unwrap()).collect::<Vec<_>>()
         };
         assert_eq!(views(&page), views(&json));
         assert_eq!(views(&page).len(), 2);
@@ -343,17 +344,18 @@ mod tests {
     #[test]
     fn protobuf_and_json_give_the_same_node_usage() {
         let (page, json): (Page, Page) = (read(PODS, PAGE).unwrap(), serde_json::from_slice(AS_JSON).unwrap());
-        let tenants = |page: Page| page.items.unwrap().iter().map(|pod| tenant(pod, &[]).unwrap()).collect::<Vec<_>>();
+        let tenants =
+            |page: Page| page.items.unwrap().iter().map(|pod| node_pod(pod, &[]).unwrap()).collect::<Vec<_>>();
         let tenants = (tenants(page), tenants(json));
         assert_eq!(tenants.0, tenants.1);
-        assert!(tenants.0.iter().all(|tenant| tenant.asks.cpu.is_some() && tenant.name.starts_with("fix/")));
+        assert!(tenants.0.iter().all(|tenant| tenant.requests.cpu.is_some() && tenant.name.starts_with("fix/")));
     }
 
     #[test]
     fn an_error_status_is_decoded() {
         let body = b"k8s\0\x0a\x0c\x0a\x02v1\x12\x06Status\x12\x49\x0a\x06\x0a\0\x12\0\x1a\0\x12\x07Failure\x1a\x15pods \"none\" \
             not found\"\x08NotFound*\x12\x0a\x04none\x12\0\x1a\x04pods(\x002\x000\x94\x03\x1a\0\"\0";
-        let status = read::<Status>(body, FAILURE).unwrap();
+        let status = read::<Status>(body, ERROR_STATUS).unwrap();
         assert_eq!((status.code, &*status.message, status.is_not_found()), (404, "pods \"none\" not found", true));
     }
 
@@ -361,8 +363,8 @@ mod tests {
     fn a_truncated_body_is_rejected() {
         // Two empty fields follow the object.
         for end in 0..PODS.len() - 4 {
-            assert!(!is_whole(&PODS[..end]) && read::<Page>(&PODS[..end], PAGE).is_err(), "{end} bytes");
+            assert!(!has_complete_object(&PODS[..end]) && read::<Page>(&PODS[..end], PAGE).is_err(), "{end} bytes");
         }
-        assert!(is_whole(PODS));
+        assert!(has_complete_object(PODS));
     }
 }

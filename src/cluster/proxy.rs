@@ -72,19 +72,19 @@ pub(super) fn credentials(proxy: &Uri) -> Option<Vec<u8>> {
     Some(percent_decode_str(user).collect())
 }
 
-fn bare(host: &str) -> &str {
+fn bare_host(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']').trim_end_matches('.')
 }
 
 fn is_local(host: &str) -> bool {
-    let host = bare(host);
+    let host = bare_host(host);
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 /// Whether a `NO_PROXY` list matches the host. Accepts Go's forms (`*`, IP, CIDR, `.suffix`, `*.suffix`, and a domain
 /// with its subdomains, each with an optional port). Invalid entries are ignored.
 fn excludes(list: &str, host: &str, port: u16) -> bool {
-    let host = bare(host).to_ascii_lowercase();
+    let host = bare_host(host).to_ascii_lowercase();
     let address = host.parse::<IpAddr>().ok();
     list.split([',', ' ', '\t', '\n', ';']).map(str::trim).filter(|entry| !entry.is_empty()).any(|entry| {
         let entry = entry.to_ascii_lowercase();
@@ -92,14 +92,14 @@ fn excludes(list: &str, host: &str, port: u16) -> bool {
             return true;
         }
         if let Some((network, bits)) = entry.split_once('/') {
-            let network = format!("{}/{bits}", bare(network)).parse::<IpNet>().ok();
+            let network = format!("{}/{bits}", bare_host(network)).parse::<IpNet>().ok();
             return network.zip(address).is_some_and(|(network, address)| network.contains(&address));
         }
         let (name, wanted_port) = split_port(&entry);
         if wanted_port.is_some_and(|wanted| wanted != port) {
             return false;
         }
-        match (bare(name).parse::<IpAddr>(), address) {
+        match (bare_host(name).parse::<IpAddr>(), address) {
             (Ok(entry), Some(address)) => entry == address,
             (Ok(_), None) | (Err(_), Some(_)) => false,
             (Err(_), None) => matches_name(name, &host),

@@ -8,32 +8,32 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 
 use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::{Key, Resources};
-use crate::core::room::QuotaRoom;
+use crate::core::resources::{ResourceKey, Resources};
+use crate::core::room::QuotaUsage;
 
 /// The quotas that apply to all long-running pods with requests; empty if unreadable. Quotas with other scopes are left
 /// to the server dry run.
-pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaRoom> {
+pub async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
     let api = Api::<ResourceQuota>::namespaced(client.clone(), namespace);
     let Ok(found) = api.list(&ListParams::default()).await else { return Vec::new() };
     let quotas = found.items.into_iter().filter_map(|quota| {
         let spec = quota.spec?;
         let counts_all = |scope: &String| matches!(scope.as_str(), "NotTerminating" | "NotBestEffort");
         let status = quota.status.unwrap_or_default();
-        (spec.scope_selector.is_none() && spec.scopes.iter().flatten().all(counts_all)).then(|| QuotaRoom {
+        (spec.scope_selector.is_none() && spec.scopes.iter().flatten().all(counts_all)).then(|| QuotaUsage {
             name: quota.metadata.name.unwrap_or_default().into(),
-            hard: counted(&status.hard.or(spec.hard).unwrap_or_default()),
-            used: counted(&status.used.unwrap_or_default()),
+            hard: quota_resources(&status.hard.or(spec.hard).unwrap_or_default()),
+            used: quota_resources(&status.used.unwrap_or_default()),
         })
     });
     quotas.collect()
 }
 
 /// `cpu` and `memory` are aliases for `requests.cpu` and `requests.memory`.
-fn counted(list: &BTreeMap<String, Quantity>) -> Resources {
+fn quota_resources(list: &BTreeMap<String, Quantity>) -> Resources {
     let mut out = Resources::default();
-    let names = |key: Key| [Some(key.path()), key.path().strip_prefix("requests.")];
-    for key in Key::ALL {
+    let names = |key: ResourceKey| [Some(key.path()), key.path().strip_prefix("requests.")];
+    for key in ResourceKey::ALL {
         let text = names(key).into_iter().flatten().find_map(|name| list.get(name)).map(|quantity| &*quantity.0);
         let cpu = |text| Millicores::parse(text).map(Millicores::get);
         let memory = |text| Bytes::parse(text).map(Bytes::get);

@@ -16,7 +16,7 @@ use super::connect::Connection;
 use super::explain::explain;
 
 /// A response with a streaming body.
-pub struct Reached {
+pub struct ServiceResponse {
     pub status: u16,
     pub content_type: String,
     /// An error describes a connection that broke mid-body.
@@ -24,16 +24,16 @@ pub struct Reached {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ReachError {
+pub enum ServiceError {
     Unreachable(String),
     Forbidden(String),
     /// The Service, its port or a backing pod does not exist.
-    NotThere(String),
+    NotFound(String),
 }
 
 /// The fields of a Service that discovery uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ServiceFound {
+pub struct ServiceInfo {
     pub namespace: String,
     pub name: String,
     pub labels: BTreeMap<String, String>,
@@ -43,39 +43,39 @@ pub struct ServiceFound {
 
 /// A client for in-cluster Services.
 #[derive(Clone)]
-pub struct Reach {
+pub struct ServiceClient {
     client: kube::Client,
     /// For port-forwards, which are long-lived: no deadline or retries.
     streaming: kube::Client,
 }
 
-impl Reach {
+impl ServiceClient {
     pub fn new(connection: &Connection) -> Self {
         Self { client: connection.write.clone(), streaming: connection.watch.clone() }
     }
 
     /// Sends a request whose path already targets the service proxy. The API server strips `Authorization`.
-    pub async fn through_proxy(&self, request: http::Request<Vec<u8>>) -> Result<Reached, ReachError> {
+    pub async fn through_proxy(&self, request: http::Request<Vec<u8>>) -> Result<ServiceResponse, ServiceError> {
         let request = request.map(kube::client::Body::from);
-        let response = self.client.send(request).await.map_err(|error| reach_error(&error))?;
-        Ok(reached(response))
+        let response = self.client.send(request).await.map_err(|error| service_error(&error))?;
+        Ok(service_response(response))
     }
 
     /// Sends a request through a port-forward to one of the Service's running pods.
-    pub async fn through_pod(
+    pub async fn through_port_forward(
         &self,
         namespace: &str,
         service: &str,
         port: Option<&str>,
         mut request: http::Request<Vec<u8>>,
-    ) -> Result<Reached, ReachError> {
-        let (pod, port) = self.behind(namespace, service, port).await?;
+    ) -> Result<ServiceResponse, ServiceError> {
+        let (pod, port) = self.resolve_backend(namespace, service, port).await?;
         let api = Api::<Pod>::namespaced(self.streaming.clone(), namespace);
-        let mut forward = api.portforward(&pod, &[port]).await.map_err(|error| reach_error(&error))?;
-        let stream = forward.take_stream(port).ok_or_else(|| ReachError::Unreachable("no stream".to_owned()))?;
+        let mut forward = api.portforward(&pod, &[port]).await.map_err(|error| service_error(&error))?;
+        let stream = forward.take_stream(port).ok_or_else(|| ServiceError::Unreachable("no stream".to_owned()))?;
         let host = http::HeaderValue::from_str(&format!("localhost:{port}"));
         request.headers_mut().extend(host.ok().map(|host| (http::header::HOST, host)));
-        let broken = |error: hyper::Error| ReachError::Unreachable(format!("pod {pod}, port {port}: {error}"));
+        let broken = |error: hyper::Error| ServiceError::Unreachable(format!("pod {pod}, port {port}: {error}"));
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         let driving = tokio::spawn(async move {
@@ -88,22 +88,27 @@ impl Reach {
             driving.abort();
             broken(error)
         })?;
-        Ok(reached(response))
+        Ok(service_response(response))
     }
 
     /// Every Service of the cluster.
-    pub async fn services(&self) -> Result<Vec<ServiceFound>, ClusterError> {
+    pub async fn services(&self) -> Result<Vec<ServiceInfo>, ClusterError> {
         let api = Api::<Service>::all(self.client.clone());
         let listed = api.list(&ListParams::default()).await;
         let listed = listed.map_err(|error| ClusterError::of("list services in all namespaces", &error))?;
-        Ok(listed.items.into_iter().map(found).collect())
+        Ok(listed.items.into_iter().map(service_info).collect())
     }
 
     /// Resolves a Service port to a running pod and its target port.
-    async fn behind(&self, namespace: &str, name: &str, port: Option<&str>) -> Result<(String, u16), ReachError> {
+    async fn resolve_backend(
+        &self,
+        namespace: &str,
+        name: &str,
+        port: Option<&str>,
+    ) -> Result<(String, u16), ServiceError> {
         let api = Api::<Service>::namespaced(self.client.clone(), namespace);
-        let service = api.get_opt(name).await.map_err(|error| reach_error(&error))?;
-        let not_there = |what: String| ReachError::NotThere(what);
+        let service = api.get_opt(name).await.map_err(|error| service_error(&error))?;
+        let not_there = |what: String| ServiceError::NotFound(what);
         let spec = service.and_then(|service| service.spec);
         let spec = spec.ok_or_else(|| not_there(format!("there is no service {namespace}/{name}")))?;
         let ports = spec.ports.unwrap_or_default();
@@ -120,7 +125,7 @@ impl Reach {
         }
         let pods = ApiResource::erase::<Pod>(&());
         let pods = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &pods);
-        let pods = pods.list(&ListParams::default().labels(&labels)).await.map_err(|error| reach_error(&error))?;
+        let pods = pods.list(&ListParams::default().labels(&labels)).await.map_err(|error| service_error(&error))?;
         let running = pods
             .items
             .into_iter()
@@ -145,11 +150,11 @@ fn target_port(pod: &DynamicObject, port: &ServicePort) -> Option<u16> {
     u16::try_from(number).ok()
 }
 
-fn found(service: Service) -> ServiceFound {
+fn service_info(service: Service) -> ServiceInfo {
     let ports = service.spec.and_then(|spec| spec.ports).unwrap_or_default();
     let ports =
         ports.into_iter().filter_map(|port| Some((port.name.unwrap_or_default(), u16::try_from(port.port).ok()?)));
-    ServiceFound {
+    ServiceInfo {
         namespace: service.metadata.namespace.unwrap_or_default(),
         name: service.metadata.name.unwrap_or_default(),
         labels: service.metadata.labels.unwrap_or_default(),
@@ -157,7 +162,7 @@ fn found(service: Service) -> ServiceFound {
     }
 }
 
-fn reached<B>(response: http::Response<B>) -> Reached
+fn service_response<B>(response: http::Response<B>) -> ServiceResponse
 where
     B: hyper::body::Body<Data = Bytes> + Send + 'static,
     B::Error: std::fmt::Display,
@@ -165,16 +170,16 @@ where
     let (head, body) = response.into_parts();
     let content_type = head.headers.get(http::header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let stream = body.into_data_stream().map_err(|error| error.to_string());
-    Reached {
+    ServiceResponse {
         status: head.status.as_u16(),
         content_type: content_type.unwrap_or_default().to_owned(),
         body: stream.boxed(),
     }
 }
 
-fn reach_error(error: &kube::Error) -> ReachError {
+fn service_error(error: &kube::Error) -> ServiceError {
     match error {
-        kube::Error::Api(status) if status.is_forbidden() => ReachError::Forbidden(explain(error)),
-        _ => ReachError::Unreachable(explain(error)),
+        kube::Error::Api(status) if status.is_forbidden() => ServiceError::Forbidden(explain(error)),
+        _ => ServiceError::Unreachable(explain(error)),
     }
 }

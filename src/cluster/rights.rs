@@ -11,12 +11,12 @@ use kube::Api;
 use kube::api::PostParams;
 use sha2::{Digest as _, Sha256};
 
-use super::explain::Failure;
+use super::explain::OperationError;
 
 /// The feature that needs a permission. Each has its own `ClusterRole` in `docs/rbac.yaml`, because their risks differ:
 /// eviction can delete any pod in the namespace, and persistence can mutate any object in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Purpose {
+pub enum RbacFeature {
     /// `rollout`, `plan`, `status`, `resume`, `rollback`, `abort`, `history`.
     Rollout,
     /// `rollout --analyze` with a Prometheus inside the cluster, in its namespace.
@@ -33,8 +33,8 @@ pub enum Purpose {
 
 /// One RBAC verb on one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Right {
-    pub purpose: Purpose,
+pub struct Permission {
+    pub feature: RbacFeature,
     /// Empty for the core group.
     pub group: &'static str,
     pub resource: &'static str,
@@ -49,7 +49,7 @@ pub struct Right {
     pub why: &'static str,
 }
 
-impl Right {
+impl Permission {
     /// `pods/resize`, as RBAC rules name it.
     pub fn resource_path(&self) -> String {
         match self.subresource {
@@ -66,7 +66,7 @@ impl Right {
     }
 }
 
-impl fmt::Display for Right {
+impl fmt::Display for Permission {
     /// `patch pods/resize` or `get deployments.apps`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.verb, self.target())
@@ -74,7 +74,7 @@ impl fmt::Display for Right {
 }
 
 /// A row of the tables below: verbs on one resource, with one reason.
-struct Need {
+struct PermissionRule {
     group: &'static str,
     resource: &'static str,
     subresource: &'static str,
@@ -88,26 +88,26 @@ const fn need(
     resource: (&'static str, &'static str, &'static str),
     verbs: &'static [&'static str],
     why: &'static str,
-) -> Need {
+) -> PermissionRule {
     let (group, resource, subresource) = resource;
-    Need { group, resource, subresource, verbs, namespaced: true, required: true, why }
+    PermissionRule { group, resource, subresource, verbs, namespaced: true, required: true, why }
 }
 
-const fn optional(mut need: Need) -> Need {
+const fn optional(mut need: PermissionRule) -> PermissionRule {
     need.required = false;
     need
 }
 
-const fn cluster_wide(mut need: Need) -> Need {
+const fn cluster_wide(mut need: PermissionRule) -> PermissionRule {
     need.namespaced = false;
     need
 }
 
 const READ: &[&str] = &["get", "list", "watch"];
-const FOLLOW: &[&str] = &["list", "watch"];
+const LIST_WATCH: &[&str] = &["list", "watch"];
 const LIST: &[&str] = &["list"];
 
-const ROLLOUT: &[Need] = &[
+const ROLLOUT: &[PermissionRule] = &[
     need(("", "pods", ""), READ, "read pod resources and resize status"),
     need(("", "pods", "resize"), &["patch"], "resize running pods; the view, edit and admin roles do not include it"),
     need(("apps", "deployments", ""), &["get"], "find the pods of a Deployment"),
@@ -140,13 +140,13 @@ const ROLLOUT: &[Need] = &[
     optional(need(("", "limitranges", ""), LIST, "fit a VPA recommendation to the namespace's limits")),
     optional(need(("apps", "controllerrevisions", ""), LIST, "identify the pods of a DaemonSet's current template")),
     optional(need(("", "resourcequotas", ""), LIST, "check that quotas allow resizing all pods")),
-    optional(need(("apps", "deployments", ""), FOLLOW, "share one watch across a fleet")),
+    optional(need(("apps", "deployments", ""), LIST_WATCH, "share one watch across a fleet")),
     optional(need(("apps", "replicasets", ""), &["watch"], "share one watch across a fleet")),
     optional(need(("", "configmaps", ""), &["watch"], "share one watch across a fleet")),
     optional(cluster_wide(need(("", "nodes", ""), &["get"], "check that the target fits the pod's node"))),
     optional(cluster_wide(need(("", "pods", ""), LIST, "compute free node capacity and predict preemptions"))),
     optional(cluster_wide(need(("", "events", ""), LIST, "detect pods preempted by a resize"))),
-    optional(cluster_wide(need(("", "nodes", ""), FOLLOW, "share one node watch across a fleet"))),
+    optional(cluster_wide(need(("", "nodes", ""), LIST_WATCH, "share one node watch across a fleet"))),
     optional(cluster_wide(need(("", "pods", ""), &["watch"], "share one cluster-wide pod watch across a fleet"))),
     optional(cluster_wide(need(("", "events", ""), &["watch"], "share one preemption event watch across a fleet"))),
     optional(cluster_wide(need(
@@ -171,7 +171,7 @@ const ROLLOUT: &[Need] = &[
     ))),
 ];
 
-const ANALYZE: &[Need] = &[
+const ANALYZE: &[PermissionRule] = &[
     optional(cluster_wide(need(("", "services", ""), LIST, "suggest a Prometheus"))),
     need(("", "services", ""), &["get"], "find the pods behind the Service of Prometheus, for a port-forward"),
     need(("", "services", "proxy"), &["create"], "query Prometheus through the API server"),
@@ -179,7 +179,7 @@ const ANALYZE: &[Need] = &[
     need(("", "pods", "portforward"), &["create", "get"], "query Prometheus through a port-forward"),
 ];
 
-const EVICT: &[Need] = &[
+const EVICT: &[PermissionRule] = &[
     need(("", "pods", ""), READ, "watch evicted pods terminate"),
     need(("", "pods", "eviction"), &["create"], "evict pods"),
     optional(need(("policy", "poddisruptionbudgets", ""), &["get", "list"], "name the PDB that blocks an eviction")),
@@ -207,29 +207,29 @@ const EVICT: &[Need] = &[
     optional(need(("lifecycle.k8s.io", "evictionrequests", "status"), &["patch"], "drive a graceful eviction")),
 ];
 
-const AUTHOR: &[&str] = &["get", "list", "create", "update", "patch", "delete"];
+const MANAGE: &[&str] = &["get", "list", "create", "update", "patch", "delete"];
 const ARGO: &str = "argoproj.io";
 const ADMISSION: &str = "admissionregistration.k8s.io";
 
-const PERSIST: &[Need] = &[
+const PERSIST: &[PermissionRule] = &[
     cluster_wide(need(
         (ADMISSION, "mutatingadmissionpolicies", ""),
-        AUTHOR,
+        MANAGE,
         "apply the values at the next template change",
     )),
     cluster_wide(need(
         (ADMISSION, "mutatingadmissionpolicybindings", ""),
-        AUTHOR,
+        MANAGE,
         "apply the values at the next template change",
     )),
     optional(cluster_wide(need(
         (ADMISSION, "validatingadmissionpolicies", ""),
-        AUTHOR,
+        MANAGE,
         "warn users who change the workload with kubectl",
     ))),
     optional(cluster_wide(need(
         (ADMISSION, "validatingadmissionpolicybindings", ""),
-        AUTHOR,
+        MANAGE,
         "warn users who change the workload with kubectl",
     ))),
     optional(need(("", "pods", ""), &["create"], "verify with a dry run that new pods get the values")),
@@ -238,7 +238,7 @@ const PERSIST: &[Need] = &[
     need(("apps", "daemonsets", ""), &["patch"], "verify with a dry run that the policy of a DaemonSet works"),
 ];
 
-const ADOPT: &[Need] = &[
+const ADOPT: &[PermissionRule] = &[
     need(("apps", "deployments", ""), &["patch"], "write the values to the template of a Deployment"),
     need(("apps", "replicasets", ""), &["patch", "delete"], "keep the pods of a Deployment while its template changes"),
     need(("apps", "statefulsets", ""), &["patch"], "write the values to the template of a StatefulSet"),
@@ -253,7 +253,7 @@ const ADOPT: &[Need] = &[
     need(("", "pods", ""), &["patch"], "keep the pods of a StatefulSet or DaemonSet while its template changes"),
 ];
 
-const VERIFY_STARTUP: &[Need] = &[
+const VERIFY_STARTUP: &[PermissionRule] = &[
     need(("", "pods", ""), &["create"], "start a trial pod"),
     need(("", "pods", ""), &["delete"], "delete the trial pod, or a replacement that does not start"),
     need(("", "services", ""), LIST, "check that no Service would send traffic to a trial pod"),
@@ -261,20 +261,20 @@ const VERIFY_STARTUP: &[Need] = &[
 ];
 
 /// A feature's permissions, one per verb, in order of use.
-pub fn rights_for(purpose: Purpose) -> Vec<Right> {
-    let needs = match purpose {
-        Purpose::Rollout => ROLLOUT,
-        Purpose::Analyze => ANALYZE,
-        Purpose::Evict => EVICT,
-        Purpose::Persist => PERSIST,
-        Purpose::Adopt => ADOPT,
-        Purpose::VerifyStartup => VERIFY_STARTUP,
+pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
+    let needs = match feature {
+        RbacFeature::Rollout => ROLLOUT,
+        RbacFeature::Analyze => ANALYZE,
+        RbacFeature::Evict => EVICT,
+        RbacFeature::Persist => PERSIST,
+        RbacFeature::Adopt => ADOPT,
+        RbacFeature::VerifyStartup => VERIFY_STARTUP,
     };
     needs
         .iter()
         .flat_map(|need| {
-            need.verbs.iter().map(|verb| Right {
-                purpose,
+            need.verbs.iter().map(|verb| Permission {
+                feature,
                 group: need.group,
                 resource: need.resource,
                 subresource: need.subresource,
@@ -288,35 +288,40 @@ pub fn rights_for(purpose: Purpose) -> Vec<Right> {
 }
 
 /// Concurrent access reviews: enough to hide latency, few enough to avoid throttling.
-const QUESTIONS_AT_ONCE: usize = 10;
+const MAX_CONCURRENT_REVIEWS: usize = 10;
 
 /// The permissions that the user lacks, in input order, from one `SelfSubjectAccessReview` each. The subresource needs
 /// its own field: otherwise `pods/resize` is read as a pod named "resize", which the admin role may patch.
-pub async fn missing_rights(client: &kube::Client, namespace: &str, rights: &[Right]) -> Result<Vec<Right>, Failure> {
+pub async fn missing_permissions(
+    client: &kube::Client,
+    namespace: &str,
+    permissions: &[Permission],
+) -> Result<Vec<Permission>, OperationError> {
     let reviews: Api<SelfSubjectAccessReview> = Api::all(client.clone());
-    let ask = |right: Right| {
+    let ask = |permission: Permission| {
         let reviews = reviews.clone();
         async move {
-            let answer = reviews.create(&PostParams::default(), &question(&right, namespace)).await;
-            let answer = answer.map_err(|error| Failure::new(format!("check the permission to {right}"), &error))?;
+            let answer = reviews.create(&PostParams::default(), &access_review(&permission, namespace)).await;
+            let answer =
+                answer.map_err(|error| OperationError::new(format!("check the permission to {permission}"), &error))?;
             let Some(status) = answer.status else {
-                let operation = format!("check the permission to {right}");
-                return Err(Failure { operation, reason: "the access review has no status".to_owned() });
+                let operation = format!("check the permission to {permission}");
+                return Err(OperationError { operation, reason: "the access review has no status".to_owned() });
             };
-            Ok((!status.allowed).then_some(right))
+            Ok((!status.allowed).then_some(permission))
         }
     };
-    let answers = futures::stream::iter(rights.iter().copied()).map(ask).buffered(QUESTIONS_AT_ONCE);
+    let answers = futures::stream::iter(permissions.iter().copied()).map(ask).buffered(MAX_CONCURRENT_REVIEWS);
     answers.try_filter_map(|missing| async move { Ok(missing) }).try_collect().await
 }
 
-fn question(right: &Right, namespace: &str) -> SelfSubjectAccessReview {
+fn access_review(permission: &Permission, namespace: &str) -> SelfSubjectAccessReview {
     let attributes = ResourceAttributes {
-        group: Some(right.group.to_owned()),
-        resource: Some(right.resource.to_owned()),
-        subresource: Some(right.subresource.to_owned()).filter(|name| !name.is_empty()),
-        verb: Some(right.verb.to_owned()),
-        namespace: right.namespaced.then(|| namespace.to_owned()),
+        group: Some(permission.group.to_owned()),
+        resource: Some(permission.resource.to_owned()),
+        subresource: Some(permission.subresource.to_owned()).filter(|name| !name.is_empty()),
+        verb: Some(permission.verb.to_owned()),
+        namespace: permission.namespaced.then(|| namespace.to_owned()),
         ..ResourceAttributes::default()
     };
     let spec =
@@ -325,10 +330,10 @@ fn question(right: &Right, namespace: &str) -> SelfSubjectAccessReview {
 }
 
 /// The user name as the server sees it, after impersonation. RBAC bindings need this name.
-pub async fn user_name(client: &kube::Client) -> Result<String, Failure> {
+pub async fn user_name(client: &kube::Client) -> Result<String, OperationError> {
     let reviews: Api<SelfSubjectReview> = Api::all(client.clone());
     let answer = reviews.create(&PostParams::default(), &SelfSubjectReview::default()).await;
-    let answer = answer.map_err(|error| Failure::new("determine the current user", &error))?;
+    let answer = answer.map_err(|error| OperationError::new("determine the current user", &error))?;
     let info = answer.status.and_then(|status| status.user_info);
     Ok(info.and_then(|info| info.username).unwrap_or_else(|| "system:anonymous".to_owned()))
 }
@@ -337,9 +342,9 @@ pub async fn user_name(client: &kube::Client) -> Result<String, Failure> {
 /// binding for cluster-wide permissions.
 ///
 /// Names are content hashes, so applying a second grant does not replace the first.
-pub fn grant_yaml(rights: &[Right], namespace: &str, user: &str) -> String {
-    let (namespaced, cluster_scoped): (Vec<Right>, Vec<Right>) =
-        rights.iter().copied().partition(|right| right.namespaced);
+pub fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str) -> String {
+    let (namespaced, cluster_scoped): (Vec<Permission>, Vec<Permission>) =
+        permissions.iter().copied().partition(|permission| permission.namespaced);
     let mut documents = Vec::new();
     if !namespaced.is_empty() {
         let name = grant_name(&namespaced, user);
@@ -356,9 +361,9 @@ pub fn grant_yaml(rights: &[Right], namespace: &str, user: &str) -> String {
 
 /// Generates `docs/rbac.yaml`, with one role per feature.
 pub fn reference_yaml() -> String {
-    let rollout = rights_for(Purpose::Rollout);
-    let (namespaced, cluster_scoped): (Vec<Right>, Vec<Right>) =
-        rollout.into_iter().partition(|right| right.namespaced);
+    let rollout = permissions_for(RbacFeature::Rollout);
+    let (namespaced, cluster_scoped): (Vec<Permission>, Vec<Permission>) =
+        rollout.into_iter().partition(|permission| permission.namespaced);
     let mut text = String::from(
         "# The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.\n\
          # Bind kapr-rollout in each namespace where pods are resized:\n\
@@ -375,40 +380,41 @@ pub fn reference_yaml() -> String {
     let roles = [
         ("kapr-rollout", namespaced),
         ("kapr-cluster", cluster_scoped),
-        ("kapr-analyze", rights_for(Purpose::Analyze)),
-        ("kapr-evict", rights_for(Purpose::Evict)),
-        ("kapr-persist", rights_for(Purpose::Persist)),
-        ("kapr-adopt", rights_for(Purpose::Adopt)),
-        ("kapr-verify-startup", rights_for(Purpose::VerifyStartup)),
+        ("kapr-analyze", permissions_for(RbacFeature::Analyze)),
+        ("kapr-evict", permissions_for(RbacFeature::Evict)),
+        ("kapr-persist", permissions_for(RbacFeature::Persist)),
+        ("kapr-adopt", permissions_for(RbacFeature::Adopt)),
+        ("kapr-verify-startup", permissions_for(RbacFeature::VerifyStartup)),
     ];
-    let documents: Vec<String> = roles.iter().map(|(name, rights)| role("ClusterRole", name, None, rights)).collect();
+    let documents: Vec<String> =
+        roles.iter().map(|(name, permissions)| role("ClusterRole", name, None, permissions)).collect();
     text.push_str(&documents.join("---\n"));
     text
 }
 
-fn grant_name(rights: &[Right], user: &str) -> String {
+fn grant_name(permissions: &[Permission], user: &str) -> String {
     let mut hash = Sha256::new();
     hash.update(user);
-    for right in rights {
-        hash.update(format!("\n{right}"));
+    for permission in permissions {
+        hash.update(format!("\n{permission}"));
     }
     let digest = hash.finalize();
     format!("kapr-{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3])
 }
 
-fn role(kind: &str, name: &str, namespace: Option<&str>, rights: &[Right]) -> String {
-    format!("{}rules:\n{}", head(kind, name, namespace), rules(rights))
+fn role(kind: &str, name: &str, namespace: Option<&str>, permissions: &[Permission]) -> String {
+    format!("{}rules:\n{}", manifest_header(kind, name, namespace), rules(permissions))
 }
 
 /// The order of verbs in a rule.
-const ORDER: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
+const VERB_ORDER: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
 
 /// Formats RBAC rules, grouping resources that have the same verbs.
-fn rules(rights: &[Right]) -> String {
+fn rules(permissions: &[Permission]) -> String {
     let mut verbs: BTreeMap<(&str, String), BTreeSet<usize>> = BTreeMap::new();
-    for right in rights {
-        let place = ORDER.iter().position(|verb| *verb == right.verb).unwrap_or(ORDER.len() - 1);
-        verbs.entry((right.group, right.resource_path())).or_default().insert(place);
+    for permission in permissions {
+        let place = VERB_ORDER.iter().position(|verb| *verb == permission.verb).unwrap_or(VERB_ORDER.len() - 1);
+        verbs.entry((permission.group, permission.resource_path())).or_default().insert(place);
     }
     let mut rules: BTreeMap<(&str, BTreeSet<usize>), Vec<String>> = BTreeMap::new();
     for ((group, resource), places) in verbs {
@@ -416,7 +422,7 @@ fn rules(rights: &[Right]) -> String {
     }
     let list = |items: &[String]| items.iter().map(|item| format!("{item:?}")).collect::<Vec<_>>().join(", ");
     let rule = |((group, places), resources): ((&str, BTreeSet<usize>), Vec<String>)| {
-        let verbs: Vec<String> = places.into_iter().map(|place| ORDER[place].to_owned()).collect();
+        let verbs: Vec<String> = places.into_iter().map(|place| VERB_ORDER[place].to_owned()).collect();
         let (resources, verbs) = (list(&resources), list(&verbs));
         format!("- apiGroups: [{group:?}]\n  resources: [{resources}]\n  verbs: [{verbs}]\n")
     };
@@ -436,11 +442,11 @@ fn binding(kind: &str, name: &str, namespace: Option<&str>, user: &str) -> Strin
     };
     format!(
         "{}roleRef:\n  apiGroup: rbac.authorization.k8s.io\n  kind: {kind}\n  name: {name}\nsubjects:\n{subject}",
-        head(&format!("{kind}Binding"), name, namespace)
+        manifest_header(&format!("{kind}Binding"), name, namespace)
     )
 }
 
-fn head(kind: &str, name: &str, namespace: Option<&str>) -> String {
+fn manifest_header(kind: &str, name: &str, namespace: Option<&str>) -> String {
     let namespace = namespace.map_or_else(String::new, |namespace| format!("  namespace: {namespace}\n"));
     format!("apiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\nmetadata:\n  name: {name}\n{namespace}")
 }

@@ -2,38 +2,45 @@
 
 use super::*;
 
-const ALL: [Purpose; 6] =
-    [Purpose::Rollout, Purpose::Analyze, Purpose::Evict, Purpose::Persist, Purpose::Adopt, Purpose::VerifyStartup];
+const ALL: [RbacFeature; 6] = [
+    RbacFeature::Rollout,
+    RbacFeature::Analyze,
+    RbacFeature::Evict,
+    RbacFeature::Persist,
+    RbacFeature::Adopt,
+    RbacFeature::VerifyStartup,
+];
 
-fn right(text: &str) -> Right {
+fn right(text: &str) -> Permission {
     let purposes = ALL;
-    let mut all = purposes.into_iter().flat_map(rights_for);
+    let mut all = purposes.into_iter().flat_map(permissions_for);
     all.find(|right| right.to_string() == text).unwrap()
 }
 
 #[test]
 fn permissions_are_listed_once_per_feature() {
     for purpose in ALL {
-        let rights = rights_for(purpose);
-        let distinct: BTreeSet<String> = rights.iter().map(|right| format!("{right} {}", right.namespaced)).collect();
-        assert_eq!(rights.len(), distinct.len(), "{purpose:?}");
+        let permissions = permissions_for(purpose);
+        let distinct: BTreeSet<String> =
+            permissions.iter().map(|right| format!("{right} {}", right.namespaced)).collect();
+        assert_eq!(permissions.len(), distinct.len(), "{purpose:?}");
     }
 }
 
 #[test]
 fn the_subresource_has_its_own_field() {
-    let asked = question(&right("patch pods/resize"), "shop").spec.resource_attributes.unwrap();
+    let asked = access_review(&right("patch pods/resize"), "shop").spec.resource_attributes.unwrap();
     assert_eq!(asked.resource.as_deref(), Some("pods"));
     assert_eq!(asked.subresource.as_deref(), Some("resize"));
     assert_eq!(asked.namespace.as_deref(), Some("shop"));
-    let asked = question(&right("get nodes"), "shop").spec.resource_attributes.unwrap();
+    let asked = access_review(&right("get nodes"), "shop").spec.resource_attributes.unwrap();
     assert_eq!((asked.subresource, asked.namespace), (None, None));
 }
 
 #[test]
 fn a_grant_holds_exactly_what_was_missing() {
-    let rights = ["get pods", "list pods", "patch pods/resize", "get nodes", "get deployments.apps"].map(right);
-    insta::assert_snapshot!(grant_yaml(&rights, "shop", "o'hara: \"x\""), @r#"
+    let permissions = ["get pods", "list pods", "patch pods/resize", "get nodes", "get deployments.apps"].map(right);
+    insta::assert_snapshot!(grant_yaml(&permissions, "shop", "o'hara: \"x\""), @r#"
     apiVersion: rbac.authorization.k8s.io/v1
     kind: Role
     metadata:

@@ -7,11 +7,11 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 
 use super::ClusterError;
-use crate::core::resources::Key;
-use crate::core::scaler::{Scaler, Share};
+use crate::core::resources::ResourceKey;
+use crate::core::scaler::{Hpa, UtilizationTarget};
 use crate::core::workload::WorkloadRef;
 
-pub async fn scalers(client: &Client, reference: &WorkloadRef) -> Result<Vec<Scaler>, ClusterError> {
+pub async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);
     let list = api.list(&ListParams::default()).await;
     let list = list.map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers".to_owned(), &error))?;
@@ -19,35 +19,35 @@ pub async fn scalers(client: &Client, reference: &WorkloadRef) -> Result<Vec<Sca
         let target = &hpa.spec.scale_target_ref;
         target.kind == reference.kind.name() && target.name == reference.name
     };
-    let found = list.items.into_iter().filter(is_ours).map(scaler);
-    Ok(found.filter(|scaler| !scaler.shares.is_empty()).collect())
+    let found = list.items.into_iter().filter(is_ours).map(hpa_view);
+    Ok(found.filter(|scaler| !scaler.targets.is_empty()).collect())
 }
 
-fn scaler(hpa: HorizontalPodAutoscaler) -> Scaler {
+fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     let count = |number: i32| u64::try_from(number).unwrap_or_default();
     let owner = hpa.metadata.owner_references.iter().flatten().find(|owner| owner.kind == "ScaledObject");
     let (spec, status) = (hpa.spec, hpa.status.unwrap_or_default());
     let now = status.current_metrics.as_deref().unwrap_or_default();
-    Scaler {
-        made_for: owner.map(|owner| owner.name.clone()),
-        shares: spec.metrics.iter().flatten().filter_map(|metric| share(metric, now)).collect(),
-        pods: count(status.current_replicas.unwrap_or_default()),
-        least: count(spec.min_replicas.unwrap_or(1)),
-        most: count(spec.max_replicas),
+    Hpa {
+        scaled_object: owner.map(|owner| owner.name.clone()),
+        targets: spec.metrics.iter().flatten().filter_map(|metric| utilization_target(metric, now)).collect(),
+        replicas: count(status.current_replicas.unwrap_or_default()),
+        min_replicas: count(spec.min_replicas.unwrap_or(1)),
+        max_replicas: count(spec.max_replicas),
         name: hpa.metadata.name.unwrap_or_default(),
     }
 }
 
 /// Converts a utilization target. Other target types do not depend on requests.
-fn share(metric: &MetricSpec, now: &[MetricStatus]) -> Option<Share> {
+fn utilization_target(metric: &MetricSpec, now: &[MetricStatus]) -> Option<UtilizationTarget> {
     let (name, container, target) = match (&metric.resource, &metric.container_resource) {
         (Some(pod), _) => (&pod.name, None, &pod.target),
         (_, Some(one)) => (&one.name, Some(one.container.clone()), &one.target),
         _ => return None,
     };
     let key = match name.as_str() {
-        "cpu" => Key::RequestsCpu,
-        "memory" => Key::RequestsMemory,
+        "cpu" => ResourceKey::RequestsCpu,
+        "memory" => ResourceKey::RequestsMemory,
         _ => return None,
     };
     let percent = percent(target)?;
@@ -59,7 +59,7 @@ fn share(metric: &MetricSpec, now: &[MetricStatus]) -> Option<Share> {
         };
         used(current)
     });
-    Some(Share { key, container, percent, used })
+    Some(UtilizationTarget { key, container, percent, current_percent: used })
 }
 
 fn percent(target: &MetricTarget) -> Option<u64> {

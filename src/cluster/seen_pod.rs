@@ -11,13 +11,13 @@ use serde::{Deserialize, Deserializer};
 
 use super::FIELD_MANAGER;
 use super::annotations::Annotations;
-use crate::core::pod::Fractions;
+use crate::core::pod::FractionalBytes;
 use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Amounts, Resources};
 
 /// A partially decoded pod.
 #[derive(Clone, Debug, Deserialize)]
-pub struct SeenPod {
+pub struct PartialPod {
     #[serde(default)]
     pub(super) metadata: Meta,
     pub(super) spec: Option<Spec>,
@@ -71,7 +71,7 @@ pub(super) struct Owner {
 pub(super) struct Spec {
     pub node_name: Option<Box<str>>,
     pub os: Option<Os>,
-    pub resources: Option<Block>,
+    pub resources: Option<PartialResources>,
     pub priority: Option<i32>,
     pub preemption_policy: Option<Box<str>>,
     pub containers: Option<Vec<Container>>,
@@ -91,7 +91,7 @@ pub(super) struct Container {
     pub name: Box<str>,
     pub restart_policy: Option<Box<str>>,
     pub resize_policy: Option<Vec<ResizePolicy>>,
-    pub resources: Option<Block>,
+    pub resources: Option<PartialResources>,
 }
 
 impl Container {
@@ -148,7 +148,7 @@ pub(super) struct ContainerStatus {
     pub state: Option<State>,
     pub last_state: Option<State>,
     pub allocated_resources: Option<Quantities>,
-    pub resources: Option<Block>,
+    pub resources: Option<PartialResources>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -181,7 +181,7 @@ pub(super) struct Terminated {
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(super) struct Block {
+pub(super) struct PartialResources {
     requests: Option<Quantities>,
     limits: Option<Quantities>,
 }
@@ -203,7 +203,7 @@ fn cpu<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Millicores>, D::Erro
 
 fn memory<'de, D: Deserializer<'de>>(from: D) -> Result<Option<(Bytes, bool)>, D::Error> {
     let text = Option::<Cow<'de, str>>::deserialize(from)?;
-    Ok(text.and_then(|text| Bytes::parse_whole(&text).ok()))
+    Ok(text.and_then(|text| Bytes::parse_floor(&text).ok()))
 }
 
 /// Decodes a timestamp: a string in JSON, seconds in protobuf.
@@ -221,25 +221,25 @@ impl Quantities {
     }
 }
 
-impl Block {
+impl PartialResources {
     /// The CPU and memory requests and limits. Other resources are ignored.
     pub(super) fn resources(&self) -> Resources {
         let amounts = |side: &Option<Quantities>| side.as_ref().map(Quantities::amounts).unwrap_or_default();
         Resources { requests: amounts(&self.requests), limits: amounts(&self.limits) }
     }
 
-    pub(super) fn fractions(&self) -> Fractions {
+    pub(super) fn fractions(&self) -> FractionalBytes {
         let has = |side: &Option<Quantities>| side.as_ref().and_then(|side| side.memory).is_some_and(|(_, has)| has);
-        Fractions { requests: has(&self.requests), limits: has(&self.limits) }
+        FractionalBytes { requests: has(&self.requests), limits: has(&self.limits) }
     }
 }
 
 /// Interns strings that thousands of pods share: node names, owners, hashes and container names.
 #[derive(Clone, Debug, Default)]
-pub struct Names(Arc<Mutex<BTreeSet<Arc<str>>>>);
+pub struct StringInterner(Arc<Mutex<BTreeSet<Arc<str>>>>);
 
-impl Names {
-    pub(super) fn shared(&self, word: &str) -> Arc<str> {
+impl StringInterner {
+    pub(super) fn intern(&self, word: &str) -> Arc<str> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(same) = known.get(word) {
             return Arc::clone(same);

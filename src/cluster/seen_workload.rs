@@ -11,7 +11,7 @@ use super::seen_pod;
 use crate::core::workload::WorkloadKind;
 
 /// Generic over the status, which differs for an Argo Rollout.
-pub(super) type SeenWorkload<S = Status> = Object<Spec, S>;
+pub(super) type PartialWorkload<S = Status> = Object<Spec, S>;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -24,7 +24,7 @@ pub(super) struct Spec {
     pub paused: Option<bool>,
     pub update_strategy: Option<UpdateStrategy>,
     /// The workload whose template an Argo Rollout uses.
-    pub workload_ref: Option<Referent>,
+    pub workload_ref: Option<RolloutWorkloadRef>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -45,7 +45,7 @@ pub(super) struct RollingUpdate {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Referent {
+pub(super) struct RolloutWorkloadRef {
     pub kind: String,
     pub name: String,
 }
@@ -65,6 +65,6 @@ pub(super) fn resource(kind: WorkloadKind) -> ApiResource {
     ApiResource::from_gvk_with_plural(&named, &format!("{}s", kind.singular()))
 }
 
-pub(super) fn api<S: Clone>(client: &Client, kind: WorkloadKind, namespace: &str) -> Api<SeenWorkload<S>> {
+pub(super) fn api<S: Clone>(client: &Client, kind: WorkloadKind, namespace: &str) -> Api<PartialWorkload<S>> {
     Api::namespaced_with(client.clone(), namespace, &resource(kind))
 }

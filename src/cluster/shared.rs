@@ -8,13 +8,13 @@ use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use kube::client::Body;
 
-use super::recent::A_MOMENT;
+use super::recent::DEFAULT_TTL;
 
-const RIGHTS: &str = "/selfsubjectaccessreviews";
+const ACCESS_REVIEWS: &str = "/selfsubjectaccessreviews";
 
 /// Path fragments of resources that are not specific to a workload.
-const OF_ALL: &[&str] = &[
-    RIGHTS,
+const CACHED_PATHS: &[&str] = &[
+    ACCESS_REVIEWS,
     "/horizontalpodautoscalers",
     "/verticalpodautoscalers",
     "/resourcequotas",
@@ -23,15 +23,15 @@ const OF_ALL: &[&str] = &[
     "/cluster-autoscaler-status",
 ];
 /// Paths that are cached as lists only, not per object.
-const LISTS: &[&str] = &[
+const CACHED_LISTS: &[&str] = &[
     "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies",
     "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings",
 ];
 
 /// The cache key, or `None` if the request is not cacheable.
-pub(super) fn question(request: &Request<Body>) -> Option<String> {
+pub(super) fn cache_key(request: &Request<Body>) -> Option<String> {
     let path = request.uri().path();
-    if !LISTS.contains(&path) && !OF_ALL.iter().any(|part| path.contains(part)) {
+    if !CACHED_LISTS.contains(&path) && !CACHED_PATHS.iter().any(|part| path.contains(part)) {
         return None;
     }
     // The body is part of the key. It is already buffered.
@@ -40,12 +40,12 @@ pub(super) fn question(request: &Request<Body>) -> Option<String> {
 }
 
 /// Access reviews have a long TTL: they are numerous, and a revoked permission fails the request that needs it anyway.
-pub(super) fn holds_for(request: &Request<Body>) -> Duration {
-    if request.uri().path().contains(RIGHTS) { Duration::from_mins(10) } else { A_MOMENT }
+pub(super) fn ttl(request: &Request<Body>) -> Duration {
+    if request.uri().path().contains(ACCESS_REVIEWS) { Duration::from_mins(10) } else { DEFAULT_TTL }
 }
 
 /// Clones a cacheable response: a success, a 404 or a 403.
-pub(super) fn copy(response: &Response<Body>) -> Option<Response<Body>> {
+pub(super) fn clone_cacheable(response: &Response<Body>) -> Option<Response<Body>> {
     if !response.status().is_success() && !matches!(response.status(), StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
         return None;
     }

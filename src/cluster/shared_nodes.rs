@@ -11,37 +11,41 @@ use kube::{Api, Client};
 use serde_json::json;
 use tokio::sync::OnceCell;
 
-use super::lifecycle::Change;
-use super::nodes::{empty_room, tenant};
+use super::lifecycle::LifecycleWatchEvent;
+use super::nodes::{node_capacity, node_pod};
 use super::pods_api::PodsApi;
-use super::seen_pod::{Names, SeenPod};
-use super::watched::Watched;
-use super::{PodChange, pod_watch};
-use crate::core::room::{Detail, NodeRoom, Tenant};
+use super::seen_pod::{PartialPod, StringInterner};
+use super::watched::Reflector;
+use super::{PodWatchEvent, pod_watch};
+use crate::core::room::{NodeCapacity, NodeDetail, NodePod};
 
 /// Page size of the node list. A node is about 10 kB, including its image list.
 const PAGE: u32 = 100;
 
-pub(super) struct SharedNodes {
+pub(super) struct NodeInformer {
     client: Client,
     workloads: usize,
     /// The number of nodes. `None` if the server does not report it.
     count: OnceCell<Option<usize>>,
-    nodes: OnceLock<Watched<NodeRoom>>,
-    pods: OnceLock<Watched<Placed>>,
+    nodes: OnceLock<Reflector<NodeCapacity>>,
+    pods: OnceLock<Reflector<ScheduledPod>>,
 }
 
 /// A pod and its node. `None` if it uses no node capacity.
-type Placed = Option<Arc<(Arc<str>, Tenant)>>;
+type ScheduledPod = Option<Arc<(Arc<str>, NodePod)>>;
 
-impl SharedNodes {
+impl NodeInformer {
     pub(super) fn new(client: Client, workloads: usize) -> Self {
         Self { client, workloads, count: OnceCell::new(), nodes: OnceLock::new(), pods: OnceLock::new() }
     }
 
     /// The cached capacity of the named nodes. `None` means that the caller must read them from the server.
-    pub(super) async fn rooms(&self, names: &[Arc<str>], detail: Detail) -> Option<BTreeMap<Arc<str>, NodeRoom>> {
-        if names.is_empty() || detail == Detail::WhoLeaves {
+    pub(super) async fn capacities(
+        &self,
+        names: &[Arc<str>],
+        detail: NodeDetail,
+    ) -> Option<BTreeMap<Arc<str>, NodeCapacity>> {
+        if names.is_empty() || detail == NodeDetail::Preemption {
             return None;
         }
         // A few small workloads do not justify listing a large cluster.
@@ -50,16 +54,16 @@ impl SharedNodes {
             return None;
         }
         let only = Config::default().page_size(PAGE);
-        let nodes = self.nodes.get_or_init(|| Watched::of(self.api(), only, |node| empty_room(&json!(node))));
-        let pods = (detail == Detail::Tenants).then(|| self.pods.get_or_init(|| self.watch()));
+        let nodes = self.nodes.get_or_init(|| Reflector::of(self.api(), only, |node| node_capacity(&json!(node))));
+        let pods = (detail == NodeDetail::Pods).then(|| self.pods.get_or_init(|| self.watch()));
         let mut rooms = BTreeMap::new();
-        for node in nodes.all(|node| names.contains(&node.name)).await? {
-            rooms.insert(Arc::clone(&node.name), NodeRoom { sees_all: pods.is_some(), ..node });
+        for node in nodes.list(|node| names.contains(&node.name)).await? {
+            rooms.insert(Arc::clone(&node.name), NodeCapacity { has_all_pods: pods.is_some(), ..node });
         }
         if let Some(pods) = pods {
-            let is_here = |pod: &Placed| pod.as_ref().is_some_and(|pod| rooms.contains_key(&pod.0));
-            for pod in pods.all(is_here).await?.into_iter().flatten() {
-                rooms.get_mut(&pod.0)?.tenants.push(pod.1.clone());
+            let is_here = |pod: &ScheduledPod| pod.as_ref().is_some_and(|pod| rooms.contains_key(&pod.0));
+            for pod in pods.list(is_here).await?.into_iter().flatten() {
+                rooms.get_mut(&pod.0)?.pods.push(pod.1.clone());
             }
         }
         Some(rooms)
@@ -75,23 +79,31 @@ impl SharedNodes {
         usize::try_from(1 + others).ok()
     }
 
-    fn watch(&self) -> Watched<Placed> {
-        let pods = pod_watch::watch(PodsApi::everywhere(&self.client), String::new(), Names::default(), placed, None);
+    fn watch(&self) -> Reflector<ScheduledPod> {
+        let pods = pod_watch::watch(
+            PodsApi::all_namespaces(&self.client),
+            String::new(),
+            StringInterner::default(),
+            scheduled_pod,
+            None,
+        );
         let changes = pods.filter_map(|change| async move {
             Some(match change {
-                PodChange::Listed(all) => Change::Listed(all),
-                PodChange::Seen(one) => Change::Seen(one),
-                PodChange::Deleted(uid) => Change::Deleted((*uid.0).into()),
-                PodChange::Blind(reason) => Change::Blind { reason, is_forbidden: false },
-                PodChange::Refused(reason) => Change::Blind { reason, is_forbidden: true },
-                PodChange::Connected => return None,
+                PodWatchEvent::Listed(all) => LifecycleWatchEvent::Listed(all),
+                PodWatchEvent::Applied(one) => LifecycleWatchEvent::Applied(one),
+                PodWatchEvent::Deleted(uid) => LifecycleWatchEvent::Deleted((*uid.0).into()),
+                PodWatchEvent::Disconnected(reason) => {
+                    LifecycleWatchEvent::Disconnected { reason, is_forbidden: false }
+                }
+                PodWatchEvent::Forbidden(reason) => LifecycleWatchEvent::Disconnected { reason, is_forbidden: true },
+                PodWatchEvent::Connected => return None,
             })
         });
-        Watched::new(changes.boxed())
+        Reflector::new(changes.boxed())
     }
 }
 
-fn placed(pod: &SeenPod, names: &Names) -> Option<(Box<str>, Placed)> {
-    let node = pod.spec.as_ref()?.node_name.as_deref().map(|node| names.shared(node));
-    Some((pod.metadata.uid.clone()?, node.zip(tenant(pod, &[])).map(Arc::new)))
+fn scheduled_pod(pod: &PartialPod, names: &StringInterner) -> Option<(Box<str>, ScheduledPod)> {
+    let node = pod.spec.as_ref()?.node_name.as_deref().map(|node| names.intern(node));
+    Some((pod.metadata.uid.clone()?, node.zip(node_pod(pod, &[])).map(Arc::new)))
 }

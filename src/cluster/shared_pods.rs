@@ -9,28 +9,28 @@ use futures::stream::{self, BoxStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::PodChange;
+use super::PodWatchEvent;
 use super::pod_watch;
 use super::pods_api::PodsApi;
-use super::seen_pod::{Names, SeenPod};
+use super::seen_pod::{PartialPod, StringInterner};
 use super::translate::pod_view;
 use crate::core::pod::{PodUid, PodView};
 
-pub(super) struct SharedPods {
-    seen: watch::Sender<Seen>,
+pub(super) struct PodInformer {
+    seen: watch::Sender<PodIndex>,
     /// The watch task, aborted on drop.
     _reading: JoinSet<()>,
 }
 
 /// A pod with its labels joined as `app=web,tier=front`.
 #[derive(Clone)]
-struct Labelled {
+struct LabelledPod {
     labels: Arc<str>,
     pod: PodView,
 }
 
-impl Labelled {
-    fn of(pod: &SeenPod, names: &Names) -> Option<Self> {
+impl LabelledPod {
+    fn of(pod: &PartialPod, names: &StringInterner) -> Option<Self> {
         let labels = pod.metadata.labels.iter().flat_map(|labels| labels.iter());
         let labels = labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
         Some(Self { labels: labels.into(), pod: pod_view(pod, names)? })
@@ -38,29 +38,29 @@ impl Labelled {
 }
 
 #[derive(Default)]
-struct Seen {
-    pods: BTreeMap<PodUid, Labelled>,
+struct PodIndex {
+    pods: BTreeMap<PodUid, LabelledPod>,
     /// Pods indexed by label set, so that a selector is evaluated once per set.
-    alike: BTreeMap<Arc<str>, BTreeSet<PodUid>>,
+    by_labels: BTreeMap<Arc<str>, BTreeSet<PodUid>>,
     is_listed: bool,
-    is_blind: bool,
-    readers: Vec<Reader>,
+    is_disconnected: bool,
+    subscribers: Vec<PodSubscriber>,
 }
 
 /// A subscriber to the pods that match a selector.
-struct Reader {
+struct PodSubscriber {
     selector: String,
-    tell: mpsc::UnboundedSender<PodChange>,
+    sender: mpsc::UnboundedSender<PodWatchEvent>,
 }
 
-impl SharedPods {
-    pub(super) fn new(api: PodsApi, names: Names) -> Self {
-        let seen = watch::Sender::new(Seen::default());
-        let mut changes = pod_watch::watch(api, String::new(), names, Labelled::of, None);
+impl PodInformer {
+    pub(super) fn new(api: PodsApi, names: StringInterner) -> Self {
+        let seen = watch::Sender::new(PodIndex::default());
+        let mut changes = pod_watch::watch(api, String::new(), names, LabelledPod::of, None);
         let (mut reading, sender) = (JoinSet::new(), seen.clone());
         reading.spawn(async move {
             while let Some(change) = changes.next().await {
-                sender.send_modify(|seen| seen.note(change));
+                sender.send_modify(|seen| seen.apply(change));
             }
         });
         Self { seen, _reading: reading }
@@ -68,30 +68,30 @@ impl SharedPods {
 
     /// The cached pods that match a selector. `None` if the selector is unsupported or the watch is disconnected.
     pub(super) async fn pods(&self, selector: &str) -> Option<Vec<PodView>> {
-        if !is_plain(selector) {
+        if !is_equality_selector(selector) {
             return None;
         }
         let mut seen = self.seen.subscribe();
-        let seen = seen.wait_for(|seen| seen.is_listed || seen.is_blind).await.ok()?;
-        (!seen.is_blind).then(|| seen.picked(selector))
+        let seen = seen.wait_for(|seen| seen.is_listed || seen.is_disconnected).await.ok()?;
+        (!seen.is_disconnected).then(|| seen.matching(selector))
     }
 
     /// Subscribes to the same pods; `None` as for [`Self::pods`]. `listed` is the caller's list, which may be newer
     /// than the cache.
-    pub(super) fn watch(&self, selector: &str, listed: &[PodView]) -> Option<BoxStream<'static, PodChange>> {
-        let (tell, mut changes) = mpsc::unbounded_channel();
+    pub(super) fn watch(&self, selector: &str, listed: &[PodView]) -> Option<BoxStream<'static, PodWatchEvent>> {
+        let (sender, mut changes) = mpsc::unbounded_channel();
         let is_subscribed = self.seen.send_if_modified(|seen| {
             // A listed pod that is not in the cache may have been deleted since, and no event would follow.
             let is_cached = listed.iter().all(|pod| seen.pods.contains_key(&pod.uid));
-            let can_serve = is_plain(selector) && seen.is_listed && !seen.is_blind && is_cached;
+            let can_serve = is_equality_selector(selector) && seen.is_listed && !seen.is_disconnected && is_cached;
             if can_serve {
-                let _ = tell.send(PodChange::Connected);
-                let _ = tell.send(PodChange::Listed(seen.picked(selector)));
+                let _ = sender.send(PodWatchEvent::Connected);
+                let _ = sender.send(PodWatchEvent::Listed(seen.matching(selector)));
                 for pod in listed {
-                    let _ = tell.send(PodChange::Seen(pod.clone()));
+                    let _ = sender.send(PodWatchEvent::Applied(pod.clone()));
                 }
-                seen.readers.retain(|reader| !reader.tell.is_closed());
-                seen.readers.push(Reader { selector: selector.to_owned(), tell });
+                seen.subscribers.retain(|reader| !reader.sender.is_closed());
+                seen.subscribers.push(PodSubscriber { selector: selector.to_owned(), sender });
             }
             can_serve
         });
@@ -100,84 +100,87 @@ impl SharedPods {
     }
 }
 
-impl Seen {
-    fn picked(&self, selector: &str) -> Vec<PodView> {
-        let picked = self.alike.iter().filter(|(labels, _)| picks(selector, labels));
+impl PodIndex {
+    fn matching(&self, selector: &str) -> Vec<PodView> {
+        let picked = self.by_labels.iter().filter(|(labels, _)| selector_matches(selector, labels));
         let uids = picked.flat_map(|(_, uids)| uids).collect::<BTreeSet<_>>();
         uids.into_iter().map(|uid| self.pods[uid].pod.clone()).collect()
     }
 
     /// Adds a pod to the label index and interns its labels.
-    fn file(&mut self, one: Labelled) -> (PodUid, Labelled) {
-        let alike = self.alike.entry(one.labels);
+    fn index(&mut self, one: LabelledPod) -> (PodUid, LabelledPod) {
+        let alike = self.by_labels.entry(one.labels);
         let labels = Arc::clone(alike.key());
         alike.or_default().insert(one.pod.uid.clone());
-        (one.pod.uid.clone(), Labelled { labels, pod: one.pod })
+        (one.pod.uid.clone(), LabelledPod { labels, pod: one.pod })
     }
 
-    fn remove(&mut self, uid: &PodUid) -> Option<Labelled> {
+    fn remove(&mut self, uid: &PodUid) -> Option<LabelledPod> {
         let one = self.pods.remove(uid)?;
-        if self.alike.get_mut(&one.labels).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
-            self.alike.remove(&one.labels);
+        if self.by_labels.get_mut(&one.labels).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
+            self.by_labels.remove(&one.labels);
         }
         Some(one)
     }
 
-    fn note(&mut self, change: PodChange<Labelled>) {
+    fn apply(&mut self, change: PodWatchEvent<LabelledPod>) {
         match change {
-            PodChange::Listed(all) => {
-                self.alike.clear();
-                self.pods = all.into_iter().map(|one| self.file(one)).collect();
+            PodWatchEvent::Listed(all) => {
+                self.by_labels.clear();
+                self.pods = all.into_iter().map(|one| self.index(one)).collect();
                 self.is_listed = true;
-                self.tell(|seen, reader| Some(PodChange::Listed(seen.picked(&reader.selector))));
+                self.broadcast(|seen, reader| Some(PodWatchEvent::Listed(seen.matching(&reader.selector))));
             }
-            PodChange::Seen(one) => {
+            PodWatchEvent::Applied(one) => {
                 let before = self.remove(&one.pod.uid);
-                let (uid, one) = self.file(one);
+                let (uid, one) = self.index(one);
                 self.pods.insert(uid, one.clone());
-                self.tell(|_, reader| {
-                    let was_picked = || before.as_ref().is_some_and(|one| picks(&reader.selector, &one.labels));
-                    if picks(&reader.selector, &one.labels) {
-                        Some(PodChange::Seen(one.pod.clone()))
+                self.broadcast(|_, reader| {
+                    let was_picked =
+                        || before.as_ref().is_some_and(|one| selector_matches(&reader.selector, &one.labels));
+                    if selector_matches(&reader.selector, &one.labels) {
+                        Some(PodWatchEvent::Applied(one.pod.clone()))
                     } else {
-                        was_picked().then(|| PodChange::Deleted(one.pod.uid.clone()))
+                        was_picked().then(|| PodWatchEvent::Deleted(one.pod.uid.clone()))
                     }
                 });
             }
-            PodChange::Deleted(uid) => {
+            PodWatchEvent::Deleted(uid) => {
                 let Some(one) = self.remove(&uid) else { return };
-                self.tell(|_, reader| picks(&reader.selector, &one.labels).then(|| PodChange::Deleted(uid.clone())));
+                self.broadcast(|_, reader| {
+                    selector_matches(&reader.selector, &one.labels).then(|| PodWatchEvent::Deleted(uid.clone()))
+                });
             }
-            PodChange::Blind(message) => {
-                self.is_blind = true;
-                self.tell(|_, _| Some(PodChange::Blind(message.clone())));
+            PodWatchEvent::Disconnected(message) => {
+                self.is_disconnected = true;
+                self.broadcast(|_, _| Some(PodWatchEvent::Disconnected(message.clone())));
             }
-            PodChange::Connected => {
-                self.is_blind = false;
-                self.tell(|_, _| Some(PodChange::Connected));
+            PodWatchEvent::Connected => {
+                self.is_disconnected = false;
+                self.broadcast(|_, _| Some(PodWatchEvent::Connected));
             }
-            PodChange::Refused(message) => {
-                self.is_blind = true;
-                self.tell(|_, _| Some(PodChange::Refused(message.clone())));
+            PodWatchEvent::Forbidden(message) => {
+                self.is_disconnected = true;
+                self.broadcast(|_, _| Some(PodWatchEvent::Forbidden(message.clone())));
             }
         }
     }
 
-    fn tell(&self, event_for: impl Fn(&Self, &Reader) -> Option<PodChange>) {
-        for reader in &self.readers {
+    fn broadcast(&self, event_for: impl Fn(&Self, &PodSubscriber) -> Option<PodWatchEvent>) {
+        for reader in &self.subscribers {
             if let Some(change) = event_for(self, reader) {
-                let _ = reader.tell.send(change);
+                let _ = reader.sender.send(change);
             }
         }
     }
 }
 
 /// Whether a selector has only equality requirements, as nearly all do.
-fn is_plain(selector: &str) -> bool {
+fn is_equality_selector(selector: &str) -> bool {
     selector.split(',').all(|wanted| wanted.contains('=') && !wanted.contains(['!', ' ']))
 }
 
-fn picks(selector: &str, labels: &str) -> bool {
+fn selector_matches(selector: &str, labels: &str) -> bool {
     selector.split(',').all(|wanted| labels.split(',').any(|label| label == wanted))
 }
 
@@ -188,40 +191,40 @@ mod tests {
     use super::*;
     use crate::core::testing;
 
-    fn pod(uid: &str, labels: &str) -> Labelled {
-        Labelled { labels: labels.into(), pod: PodView { uid: PodUid::new(uid), ..testing::pod(&[]) } }
+    fn pod(uid: &str, labels: &str) -> LabelledPod {
+        LabelledPod { labels: labels.into(), pod: PodView { uid: PodUid::new(uid), ..testing::pod(&[]) } }
     }
 
-    fn shared(changes: impl IntoIterator<Item = PodChange<Labelled>>) -> SharedPods {
-        let shared = SharedPods { seen: watch::Sender::new(Seen::default()), _reading: JoinSet::new() };
+    fn shared(changes: impl IntoIterator<Item = PodWatchEvent<LabelledPod>>) -> PodInformer {
+        let shared = PodInformer { seen: watch::Sender::new(PodIndex::default()), _reading: JoinSet::new() };
         note(&shared, changes);
         shared
     }
 
-    fn note(shared: &SharedPods, changes: impl IntoIterator<Item = PodChange<Labelled>>) {
-        changes.into_iter().for_each(|change| shared.seen.send_modify(|seen| seen.note(change)));
+    fn note(shared: &PodInformer, changes: impl IntoIterator<Item = PodWatchEvent<LabelledPod>>) {
+        changes.into_iter().for_each(|change| shared.seen.send_modify(|seen| seen.apply(change)));
     }
 
     /// Drains and abbreviates a subscriber's pending events.
-    fn told(changes: &mut BoxStream<'static, PodChange>) -> Vec<String> {
+    fn told(changes: &mut BoxStream<'static, PodWatchEvent>) -> Vec<String> {
         std::iter::from_fn(|| changes.next().now_or_never().flatten()).map(short).collect()
     }
 
-    fn short(change: PodChange) -> String {
+    fn short(change: PodWatchEvent) -> String {
         match change {
-            PodChange::Listed(pods) => pods.iter().map(|pod| pod.uid.to_string()).collect::<Vec<_>>().join(" "),
-            PodChange::Seen(pod) => format!("+{}", pod.uid),
-            PodChange::Deleted(uid) => format!("-{uid}"),
-            PodChange::Blind(_) => "blind".to_owned(),
-            PodChange::Connected => "connected".to_owned(),
-            PodChange::Refused(_) => "refused".to_owned(),
+            PodWatchEvent::Listed(pods) => pods.iter().map(|pod| pod.uid.to_string()).collect::<Vec<_>>().join(" "),
+            PodWatchEvent::Applied(pod) => format!("+{}", pod.uid),
+            PodWatchEvent::Deleted(uid) => format!("-{uid}"),
+            PodWatchEvent::Disconnected(_) => "blind".to_owned(),
+            PodWatchEvent::Connected => "connected".to_owned(),
+            PodWatchEvent::Forbidden(_) => "refused".to_owned(),
         }
     }
 
     #[tokio::test]
     async fn subscribers_get_only_matching_pods() {
         let (web, db) = (pod("a", "app=web,hash=1"), pod("b", "app=db"));
-        let shared = shared([PodChange::Connected, PodChange::Listed(vec![web, db])]);
+        let shared = shared([PodWatchEvent::Connected, PodWatchEvent::Listed(vec![web, db])]);
         assert_eq!(shared.pods("app=web").await.map(|pods| pods.len()), Some(1));
         let mut web = shared.watch("app=web", &[]).unwrap();
         let mut one = shared.watch("app=web,hash=1", &[]).unwrap();
@@ -234,44 +237,58 @@ mod tests {
         assert_eq!(told(&mut later), ["connected", "a", "+a"]);
         assert!(shared.watch("app=web", &[pod("deleted", "").pod]).is_none());
         // A relabeled pod is reported as deleted to selectors that no longer match.
-        note(&shared, [PodChange::Seen(pod("a", "app=web,hash=2")), PodChange::Seen(pod("b", "app=db,x=y"))]);
+        note(
+            &shared,
+            [PodWatchEvent::Applied(pod("a", "app=web,hash=2")), PodWatchEvent::Applied(pod("b", "app=db,x=y"))],
+        );
         assert_eq!((told(&mut web), told(&mut one)), (vec!["+a".to_owned()], vec!["-a".to_owned()]));
-        note(&shared, [PodChange::Deleted(PodUid::new("a")), PodChange::Deleted(PodUid::new("b"))]);
+        note(&shared, [PodWatchEvent::Deleted(PodUid::new("a")), PodWatchEvent::Deleted(PodUid::new("b"))]);
         assert_eq!((told(&mut web), told(&mut one)), (vec!["-a".to_owned()], Vec::new()));
     }
 
     #[test]
     fn the_index_follows_label_changes() {
-        let mut seen = Seen::default();
+        let mut seen = PodIndex::default();
         for (change, web, sets_of_labels) in [
-            (PodChange::Listed(vec![pod("a", "app=web,hash=2"), pod("b", "app=web"), pod("c", "app=web")]), "a b c", 2),
-            (PodChange::Seen(pod("b", "app=web")), "a b c", 2),
-            (PodChange::Seen(pod("b", "app=db")), "a c", 3),
-            (PodChange::Deleted(PodUid::new("a")), "c", 2),
-            (PodChange::Listed(vec![pod("d", "app=web")]), "d", 1),
+            (
+                PodWatchEvent::Listed(vec![pod("a", "app=web,hash=2"), pod("b", "app=web"), pod("c", "app=web")]),
+                "a b c",
+                2,
+            ),
+            (PodWatchEvent::Applied(pod("b", "app=web")), "a b c", 2),
+            (PodWatchEvent::Applied(pod("b", "app=db")), "a c", 3),
+            (PodWatchEvent::Deleted(PodUid::new("a")), "c", 2),
+            (PodWatchEvent::Listed(vec![pod("d", "app=web")]), "d", 1),
         ] {
-            seen.note(change);
-            assert_eq!(short(PodChange::Listed(seen.picked("app=web"))), web);
-            assert_eq!(seen.alike.len(), sets_of_labels);
+            seen.apply(change);
+            assert_eq!(short(PodWatchEvent::Listed(seen.matching("app=web"))), web);
+            assert_eq!(seen.by_labels.len(), sets_of_labels);
         }
     }
 
     #[tokio::test]
     async fn lookups_miss_until_the_cache_is_synced() {
-        let shared = shared([PodChange::Blind("silent".to_owned())]);
+        let shared = shared([PodWatchEvent::Disconnected("silent".to_owned())]);
         assert!(shared.pods("app=web").await.is_none() && shared.watch("app=web", &[]).is_none());
-        note(&shared, [PodChange::Connected]);
+        note(&shared, [PodWatchEvent::Connected]);
         assert!(shared.watch("app=web", &[]).is_none(), "there is no list yet");
-        note(&shared, [PodChange::Listed(vec![pod("a", "app=web")])]);
+        note(&shared, [PodWatchEvent::Listed(vec![pod("a", "app=web")])]);
         let mut web = shared.watch("app=web", &[]).unwrap();
-        note(&shared, [PodChange::Blind("silent".to_owned()), PodChange::Connected, PodChange::Listed(Vec::new())]);
+        note(
+            &shared,
+            [
+                PodWatchEvent::Disconnected("silent".to_owned()),
+                PodWatchEvent::Connected,
+                PodWatchEvent::Listed(Vec::new()),
+            ],
+        );
         assert_eq!(told(&mut web), ["connected", "a", "blind", "connected", ""]);
         assert_eq!(shared.pods("app=web").await.map(|pods| pods.len()), Some(0));
     }
 
     #[tokio::test]
     async fn other_selectors_are_left_to_the_api_server() {
-        let shared = shared([PodChange::Listed(vec![pod("a", "app=web")])]);
+        let shared = shared([PodWatchEvent::Listed(vec![pod("a", "app=web")])]);
         for selector in ["", "app in (web,db)", "app=web,!canary", "app=web,tier"] {
             assert!(shared.pods(selector).await.is_none() && shared.watch(selector, &[]).is_none(), "{selector:?}");
         }

@@ -9,9 +9,9 @@ use kube::core::Request as Calls;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::answer::Meaning;
-use super::policies::{ask, get, workloads};
-use super::seen_pod::SeenPod;
+use super::answer::ApiErrorClass;
+use super::policies::{get, send_json, workloads};
+use super::seen_pod::PartialPod;
 use super::translate::pod_view;
 use super::{ClusterError, KubeCluster, explain};
 use crate::core::resources::ContainerResources;
@@ -44,8 +44,8 @@ impl KubeCluster {
 
     async fn read_trial_context(&self, reference: &WorkloadRef) -> kube::Result<TrialContext> {
         let params = GetParams::default();
-        let workload = ask(&self.read, workloads(reference).get(&reference.name, &params)).await?;
-        let services = ask(&self.read, core_api(reference, "services").list(&ListParams::default())).await?;
+        let workload = send_json(&self.read, workloads(reference).get(&reference.name, &params)).await?;
+        let services = send_json(&self.read, core_api(reference, "services").list(&ListParams::default())).await?;
         let claims = core_api(reference, "persistentvolumeclaims");
         let claims = claim_names(&workload)
             .into_iter()
@@ -90,7 +90,7 @@ impl KubeCluster {
         };
         let create = |dry_run| {
             let params = PostParams { dry_run, field_manager: Some(self.field_manager.clone()) };
-            ask(&self.write, core_api(workload, "pods").create(&params, pod.to_string().into_bytes()))
+            send_json(&self.write, core_api(workload, "pods").create(&params, pod.to_string().into_bytes()))
         };
         if let Some(gate) = load_balancer_gate(&create(true).await?) {
             return Ok(Response::Rejected(format!(
@@ -123,7 +123,7 @@ impl KubeCluster {
             return Ok(Response::Disrupted(reason));
         }
         let unschedulable = condition("PodScheduled", "False", "message");
-        let view = pod_view(&SeenPod::deserialize(pod).map_err(kube::Error::SerdeError)?, &self.names);
+        let view = pod_view(&PartialPod::deserialize(pod).map_err(kube::Error::SerdeError)?, &self.names);
         Ok(view.map_or(Response::NotFound, |pod| Response::Found { pod: Box::new(pod), unschedulable }))
     }
 }
@@ -132,14 +132,16 @@ impl KubeCluster {
 fn error_response(error: &kube::Error, unknown: fn(String) -> Response) -> Response {
     let message = explain::explain(error);
     let kube::Error::Api(status) = error else { return unknown(message) };
-    match Meaning::of(status) {
-        Meaning::Lost => unknown(message),
-        Meaning::Conflict | Meaning::Busy | Meaning::WebhookSilent => Response::Retry(message),
-        Meaning::NoRight
-        | Meaning::Denied
-        | Meaning::Invalid
-        | Meaning::TooLarge
-        | Meaning::NamespaceEnds
-        | Meaning::Gone => Response::Rejected(message),
+    match ApiErrorClass::of(status) {
+        ApiErrorClass::UnknownOutcome => unknown(message),
+        ApiErrorClass::Conflict | ApiErrorClass::Retryable | ApiErrorClass::WebhookUnavailable => {
+            Response::Retry(message)
+        }
+        ApiErrorClass::Unauthorized
+        | ApiErrorClass::Denied
+        | ApiErrorClass::Invalid
+        | ApiErrorClass::TooLarge
+        | ApiErrorClass::NamespaceTerminating
+        | ApiErrorClass::NotFound => Response::Rejected(message),
     }
 }

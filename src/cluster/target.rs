@@ -15,7 +15,7 @@ use super::{explain, identity, kubeconfig, proxy, trust};
 
 /// The resolved server and user.
 #[derive(Debug)]
-pub struct Target {
+pub struct ResolvedConfig {
     pub config: kube::Config,
     pub context: Option<String>,
     pub cluster_name: Option<String>,
@@ -31,7 +31,7 @@ pub struct Target {
 
 /// Resolves the configuration. The in-cluster service account is used only if there is no kubeconfig and no flag
 /// selects a cluster.
-pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<Target, ConnectError> {
+pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
     let loaded = kubeconfig::load(options, environment)?;
     let names_nothing = options.server.is_none() && options.cluster.is_none() && options.context.is_none();
     if loaded.files.is_empty() && names_nothing && environment.in_cluster {
@@ -44,40 +44,40 @@ pub fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<Ta
         name.map_or_else(|| "the flags".to_owned(), |name| format!("{what} \"{name}\""))
     };
     identity::override_user(&mut chosen.user, options);
-    identity::check(&chosen.user, &named("user", chosen.user_name.as_ref()))?;
+    identity::validate_user(&chosen.user, &named("user", chosen.user_name.as_ref()))?;
 
     let mut config = kube::Config::new(uri.clone());
     config.proxy_url = proxy::choose(&uri, chosen.cluster.proxy_url.as_deref(), environment)?;
     config.default_namespace = chosen.namespace.unwrap_or_else(|| "default".to_owned());
     config.disable_compression = chosen.cluster.disable_compression.unwrap_or(false);
     if uri.scheme_str() == Some("https") {
-        secure(&mut config, &chosen.cluster, &named("cluster", chosen.cluster_name.as_ref()))?;
-        identity::settle(&mut chosen.user)?;
+        configure_tls(&mut config, &chosen.cluster, &named("cluster", chosen.cluster_name.as_ref()))?;
+        identity::select_credentials(&mut chosen.user)?;
         if let Some(exec) = chosen.user.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
             let info = (&chosen.cluster).try_into();
             let owner = named("cluster", chosen.cluster_name.as_ref());
-            exec.cluster = Some(info.map_err(|error| translate_config(&error, &owner))?);
+            exec.cluster = Some(info.map_err(|error| kubeconfig_error(&error, &owner))?);
         }
         config.auth_info = chosen.user;
     } else {
         config.auth_info = identity::without_credentials(chosen.user);
     }
-    finish(&mut config, options);
-    Ok(Target {
-        proxy: config.proxy_url.as_ref().map(shown),
+    apply_common_settings(&mut config, options);
+    Ok(ResolvedConfig {
+        proxy: config.proxy_url.as_ref().map(redacted_url),
         user: user_label(&config.auth_info, options, chosen.user_name.as_deref()),
         config,
         login: login(options, chosen.user_name.as_deref()),
         context: chosen.context,
         cluster_name: chosen.cluster_name,
-        server_url: shown(&uri),
+        server_url: redacted_url(&uri),
     })
 }
 
 /// Configures server certificate verification.
-fn secure(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> Result<(), ConnectError> {
+fn configure_tls(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> Result<(), ConnectError> {
     let insecure = cluster.insecure_skip_tls_verify.unwrap_or(false);
-    let both = |one, other| ConnectError::Both { owner: owner.to_owned(), one, other };
+    let both = |one, other| ConnectError::ConflictingFields { owner: owner.to_owned(), one, other };
     match (&cluster.certificate_authority, &cluster.certificate_authority_data) {
         (Some(_), Some(_)) => return Err(both("certificate-authority", "certificate-authority-data")),
         (None, None) => {}
@@ -90,12 +90,12 @@ fn secure(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> Result<(
     Ok(())
 }
 
-fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<Target, ConnectError> {
+fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
     let mut config =
         kube::Config::incluster().map_err(|error| ConnectError::InCluster { reason: explain::chain(&error) })?;
     config.proxy_url = proxy::choose(&config.cluster_url, None, environment)?;
     identity::override_user(&mut config.auth_info, options);
-    identity::check(&config.auth_info, "the flags")?;
+    identity::validate_user(&config.auth_info, "the flags")?;
     if options.token.is_some() {
         config.auth_info.token_file = None;
     }
@@ -106,12 +106,12 @@ fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<Tar
         config.root_cert_file = None;
     }
     config.disable_compression = options.disable_compression.unwrap_or(false);
-    finish(&mut config, options);
-    let server_url = shown(&config.cluster_url);
+    apply_common_settings(&mut config, options);
+    let server_url = redacted_url(&config.cluster_url);
     let pod = "the service account of this pod";
     let user = user_label(&config.auth_info, options, Some(pod));
-    Ok(Target {
-        proxy: config.proxy_url.as_ref().map(shown),
+    Ok(ResolvedConfig {
+        proxy: config.proxy_url.as_ref().map(redacted_url),
         config,
         context: None,
         cluster_name: None,
@@ -123,7 +123,7 @@ fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<Tar
 
 /// Applies common settings. kube's own retry is disabled because it hides rejections; the middleware retries instead.
 /// The connect timeout is capped at the request timeout.
-fn finish(config: &mut kube::Config, options: &ConnectOptions) {
+fn apply_common_settings(config: &mut kube::Config, options: &ConnectOptions) {
     if let Some(namespace) = &options.namespace {
         config.default_namespace.clone_from(namespace);
     }
@@ -195,7 +195,7 @@ fn bad_data(what: &'static str, owner: &str, reason: &str) -> ConnectError {
     ConnectError::BadData { what, owner: owner.to_owned(), reason: reason.to_owned() }
 }
 
-fn shown(uri: &Uri) -> String {
+fn redacted_url(uri: &Uri) -> String {
     // Omit the query, which may contain a token.
     let address = format!(
         "{}://{}{}",
@@ -231,16 +231,16 @@ fn user_label(sent: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>
 }
 
 /// Converts an error from building the client.
-pub(super) fn translate(error: &kube::Error, target: &Target) -> ConnectError {
+pub(super) fn connect_error(error: &kube::Error, target: &ResolvedConfig) -> ConnectError {
     let user = target.login.clone();
     match error {
-        kube::Error::InferKubeconfig(error) => translate_config(error, &user),
+        kube::Error::InferKubeconfig(error) => kubeconfig_error(error, &user),
         kube::Error::Auth(error) => ConnectError::Credentials { user, reason: explain::credentials(error) },
         other => ConnectError::Client { server: target.server_url.clone(), reason: explain::explain(other) },
     }
 }
 
-fn translate_config(error: &KubeconfigError, owner: &str) -> ConnectError {
+fn kubeconfig_error(error: &KubeconfigError, owner: &str) -> ConnectError {
     let (what, data) = match error {
         KubeconfigError::LoadClientCertificate(data) => ("client certificate", data),
         KubeconfigError::LoadClientKey(data) => ("client key", data),
@@ -278,7 +278,7 @@ users:
     exec: {apiVersion: client.authentication.k8s.io/v1, command: never-run, interactiveMode: Never}
 ";
 
-    fn resolve_with(change: impl FnOnce(&mut ConnectOptions)) -> Result<Target, ConnectError> {
+    fn resolve_with(change: impl FnOnce(&mut ConnectOptions)) -> Result<ResolvedConfig, ConnectError> {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config");
         std::fs::write(&path, CONFIG).unwrap();
@@ -349,7 +349,7 @@ users:
     #[case("https://one:6443/k8s/clusters/c-1/", "https://one:6443/k8s/clusters/c-1")]
     fn schemes(#[case] server: &str, #[case] expected: &str) {
         let cluster = Cluster { server: Some(server.to_owned()), ..Cluster::default() };
-        assert_eq!(shown(&server_uri(&cluster, None).unwrap()), expected);
+        assert_eq!(redacted_url(&server_uri(&cluster, None).unwrap()), expected);
     }
 
     #[rstest]

@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
 
-use super::seen_pod::{Block, Condition, Container, ContainerStatus, Names, Quantities, SeenPod, Spec, State};
+use super::seen_pod::{
+    Condition, Container, ContainerStatus, PartialPod, PartialResources, Quantities, Spec, State, StringInterner,
+};
 use crate::core::containers::Containers;
 use crate::core::pod::{
-    ContainerEnd, ContainerRole, ContainerState, ContainerView, PodOddity, PodPhase, PodUid, PodView, QosClass,
-    ResizeCondition, RestartsOn,
+    ContainerRole, ContainerState, ContainerTermination, ContainerView, PodPhase, PodUid, PodView, QosClass,
+    ResizeCondition, RestartsOn, UnresizablePod,
 };
 use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Amounts, ContainerResources, Resources};
@@ -20,7 +22,7 @@ use crate::core::rollout::effect::Resize;
 const TEMPLATE_HASHES: [&str; 3] = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
 
 /// Converts a pod. `None` if it has no name, UID or spec, which an API server never returns.
-pub fn pod_view(pod: &SeenPod, names: &Names) -> Option<PodView> {
+pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
     let meta = &pod.metadata;
     let spec = pod.spec.as_ref()?;
     let status = pod.status.as_ref();
@@ -34,22 +36,22 @@ pub fn pod_view(pod: &SeenPod, names: &Names) -> Option<PodView> {
         resource_version: meta.resource_version.clone().unwrap_or_default(),
         generation: meta.generation.unwrap_or_default(),
         observed_generation: status.and_then(|status| status.observed_generation),
-        node: spec.node_name.as_deref().map(|node| names.shared(node)),
-        owner_uid: owner.map(|owner| names.shared(&owner.uid)),
+        node: spec.node_name.as_deref().map(|node| names.intern(node)),
+        owner_uid: owner.map(|owner| names.intern(&owner.uid)),
         created_at: meta.creation_timestamp,
-        template_hash: hash.map(|hash| names.shared(hash)),
+        template_hash: hash.map(|hash| names.intern(hash)),
         phase: phase(status.and_then(|status| status.phase.as_deref())),
         terminating: meta.deletion_timestamp.is_some(),
         qos: qos(status.and_then(|status| status.qos_class.as_deref())),
         // The default priority is 0.
         preempts_below: Some(spec.priority.unwrap_or(0)).filter(|_| spec.preemption_policy.as_deref() != Some("Never")),
-        oddity: oddity(pod),
-        own: spec.resources.as_ref().map(Block::resources).unwrap_or_default(),
+        unresizable: unsupported_reason(pod),
+        pod_level: spec.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
         // Without a transition time, the pod counts as always having been ready.
         ready_since: find("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
         resize_pending: find("PodResizePending").map(resize_condition),
         resize_in_progress: find("PodResizeInProgress").map(resize_condition),
-        resized_by: meta.resized_by().map(|manager| names.shared(manager)),
+        resized_by: meta.resized_by().map(|manager| names.intern(manager)),
         containers: containers(pod, names),
     })
 }
@@ -72,12 +74,12 @@ fn qos(text: Option<&str>) -> QosClass {
     }
 }
 
-fn oddity(pod: &SeenPod) -> Option<PodOddity> {
+fn unsupported_reason(pod: &PartialPod) -> Option<UnresizablePod> {
     let spec = pod.spec.as_ref()?;
     if pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.is_mirror) {
-        Some(PodOddity::Mirror)
+        Some(UnresizablePod::Mirror)
     } else if spec.os.as_ref().is_some_and(|os| &*os.name == "windows") {
-        Some(PodOddity::Windows)
+        Some(UnresizablePod::Windows)
     } else {
         None
     }
@@ -92,7 +94,7 @@ fn resize_condition(condition: &Condition) -> ResizeCondition {
     }
 }
 
-fn containers(pod: &SeenPod, names: &Names) -> Containers {
+fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
     let Some(spec) = &pod.spec else { return Containers::default() };
     let boosted = pod.metadata.annotations.as_ref().map(|all| &*all.boosted).unwrap_or_default();
     let status = pod.status.as_ref();
@@ -102,7 +104,7 @@ fn containers(pod: &SeenPod, names: &Names) -> Containers {
         let status = statuses.iter().find(|status| status.name == container.name);
         let is_boosted = boosted.contains(&container.name);
         let seen = ContainerView { position, is_boosted, ..container_view(container, role, status) };
-        (names.shared(&container.name), seen)
+        (names.intern(&container.name), seen)
     };
     let before = spec.init_containers.as_deref().unwrap_or_default().iter().enumerate().map(|(at, container)| {
         view(at, container, if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }, init)
@@ -121,7 +123,7 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
             .any(|policy| &*policy.resource_name == resource && &*policy.restart_policy == "RestartContainer")
     };
     let end = |state: &State| {
-        state.terminated.as_ref().map(|end| ContainerEnd {
+        state.terminated.as_ref().map(|end| ContainerTermination {
             reason: end.reason.clone().unwrap_or_default(),
             exit_code: end.exit_code,
             finished_at: end.finished_at,
@@ -130,19 +132,19 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
     ContainerView {
         role,
         position: 0,
-        desired: container.resources.as_ref().map(Block::resources).unwrap_or_default(),
+        desired: container.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
         allocated: status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts),
-        actual: status.and_then(|status| status.resources.as_ref()).map(Block::resources),
-        fractions: container.resources.as_ref().map(Block::fractions).unwrap_or_default(),
+        actual: status.and_then(|status| status.resources.as_ref()).map(PartialResources::resources),
+        fractions: container.resources.as_ref().map(PartialResources::fractions).unwrap_or_default(),
         restarts_on: RestartsOn { cpu: restarts("cpu"), memory: restarts("memory") },
         is_boosted: false,
         restart_count: status.map_or(0, |status| u32::try_from(status.restart_count).unwrap_or_default()),
         state: status.map_or(ContainerState::Unknown, |status| container_state(status, end)),
-        last_end: status.and_then(|status| status.last_state.as_ref()).and_then(end),
+        previous_termination: status.and_then(|status| status.last_state.as_ref()).and_then(end),
     }
 }
 
-fn container_state(status: &ContainerStatus, end: impl Fn(&State) -> Option<ContainerEnd>) -> ContainerState {
+fn container_state(status: &ContainerStatus, end: impl Fn(&State) -> Option<ContainerTermination>) -> ContainerState {
     let Some(state) = &status.state else { return ContainerState::Unknown };
     if let Some(running) = &state.running {
         return ContainerState::Running { since: running.started_at, ready: status.ready };
@@ -167,7 +169,8 @@ pub(super) fn amounts(map: &BTreeMap<String, Quantity>) -> Amounts {
 pub(super) fn template_resources(spec: &Spec) -> ContainerResources {
     let sidecars = spec.init_containers.iter().flatten().filter(|container| container.is_sidecar());
     let all = spec.containers.iter().flatten().chain(sidecars);
-    all.map(|c| (c.name.to_string(), c.resources.as_ref().map(Block::resources).unwrap_or_default())).collect()
+    all.map(|c| (c.name.to_string(), c.resources.as_ref().map(PartialResources::resources).unwrap_or_default()))
+        .collect()
 }
 
 /// The strategic merge patch for a resize, with only the changed keys. The UID guards against a recreated pod of the
@@ -183,8 +186,8 @@ pub fn resize_patch(resize: &Resize) -> Value {
     let mut lists = BTreeMap::from([("containers", list(&resize.regular)), ("initContainers", list(&resize.sidecars))]);
     lists.retain(|_, containers| !containers.is_empty());
     let mut patch = json!({"metadata": {"uid": &*resize.uid.0}, "spec": lists});
-    if !resize.own.is_empty() {
-        patch["spec"]["resources"] = resources_json(&resize.own);
+    if !resize.pod_level.is_empty() {
+        patch["spec"]["resources"] = resources_json(&resize.pod_level);
     }
     patch
 }

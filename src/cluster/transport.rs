@@ -23,8 +23,8 @@ use super::link::is_stream;
 use super::{proxy, trust};
 
 /// HTTP/2 keep-alive interval and timeout. A dead connection is detected within their sum.
-const PING_AFTER: Duration = Duration::from_secs(3);
-const PING_ANSWER: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(3);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Flow-control windows. A busy watch must not use up the window of other streams.
 const STREAM_WINDOW: u32 = 1 << 20;
@@ -38,13 +38,13 @@ pub(super) fn client(config: &Config, http2: bool) -> kube::Result<Client> {
     direct.set_nodelay(true);
     direct.set_connect_timeout(config.connect_timeout);
     match &config.proxy_url {
-        None => over(direct, config, http2),
+        None => client_with_connector(direct, config, http2),
         Some(proxy) => match proxy.scheme_str() {
-            Some("socks5") => over(SocksV5::new(proxy.clone(), direct), config, http2),
-            Some("http") => over(tunnel(proxy, direct), config, http2),
+            Some("socks5") => client_with_connector(SocksV5::new(proxy.clone(), direct), config, http2),
+            Some("http") => client_with_connector(tunnel(proxy, direct), config, http2),
             Some("https") => {
                 let secure = HttpsConnectorBuilder::new().with_tls_config(tls(config)?).https_or_http();
-                over(tunnel(proxy, secure.enable_http1().wrap_connector(direct)), config, http2)
+                client_with_connector(tunnel(proxy, secure.enable_http1().wrap_connector(direct)), config, http2)
             }
             _ => Err(kube::Error::ProxyProtocolUnsupported { proxy_url: Box::new(proxy.clone()) }),
         },
@@ -61,7 +61,7 @@ fn tunnel<C>(proxy: &Uri, connector: C) -> Tunnel<C> {
     }
 }
 
-fn over<C>(connector: C, config: &Config, http2: bool) -> kube::Result<Client>
+fn client_with_connector<C>(connector: C, config: &Config, http2: bool) -> kube::Result<Client>
 where
     C: Service<Uri> + Clone + Send + Sync + 'static,
     C::Response: Connection + Read + Write + Send + Unpin + 'static,
@@ -150,8 +150,8 @@ where
     Ok(HyperClient::builder(TokioExecutor::new())
         .timer(TokioTimer::new())
         .pool_timer(TokioTimer::new())
-        .http2_keep_alive_interval(PING_AFTER)
-        .http2_keep_alive_timeout(PING_ANSWER)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .http2_keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .http2_keep_alive_while_idle(false)
         .http2_initial_stream_window_size(STREAM_WINDOW)
         .http2_initial_connection_window_size(CONNECTION_WINDOW)

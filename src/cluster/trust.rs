@@ -22,16 +22,16 @@ pub fn verifier(trusted: Vec<CertificateDer<'static>>) -> Result<Arc<dyn ServerC
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
     let authorities = authorities.map_err(|error| Error::General(error.to_string()))?;
-    Ok(Arc::new(Trust { authorities, trusted }))
+    Ok(Arc::new(TrustVerifier { authorities, trusted }))
 }
 
 #[derive(Debug)]
-struct Trust {
+struct TrustVerifier {
     authorities: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,
 }
 
-impl ServerCertVerifier for Trust {
+impl ServerCertVerifier for TrustVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -5,7 +5,7 @@ use std::fmt;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 
-use super::explain::Failure;
+use super::explain::OperationError;
 
 /// The API server's version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct ServerVersion {
 }
 
 /// Maximum length of the displayed version.
-const LONGEST_TEXT: usize = 80;
+const MAX_VERSION_LEN: usize = 80;
 
 impl ServerVersion {
     /// From the fields of `/version`; some vendors write the minor as `33+`.
@@ -28,7 +28,7 @@ impl ServerVersion {
         };
         // The text is displayed, so keep only characters that occur in versions.
         let plain = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+' | '~' | '_');
-        let git = git.chars().take_while(plain).take(LONGEST_TEXT).collect();
+        let git = git.chars().take_while(plain).take(MAX_VERSION_LEN).collect();
         Some(Self { major: number(major)?, minor: number(minor)?, git })
     }
 
@@ -67,26 +67,26 @@ impl fmt::Display for ServerVersion {
 }
 
 /// Gets the server version.
-pub async fn server_version(client: &kube::Client) -> Result<ServerVersion, Failure> {
+pub async fn server_version(client: &kube::Client) -> Result<ServerVersion, OperationError> {
     const ASK: &str = "read the server version";
-    let info = client.apiserver_version().await.map_err(|error| Failure::new(ASK, &error))?;
-    ServerVersion::parse(&info.major, &info.minor, &info.git_version).ok_or_else(|| Failure {
+    let info = client.apiserver_version().await.map_err(|error| OperationError::new(ASK, &error))?;
+    ServerVersion::parse(&info.major, &info.minor, &info.git_version).ok_or_else(|| OperationError {
         operation: ASK.to_owned(),
         reason: "the response is not a Kubernetes version: is this the address of an API server?".to_owned(),
     })
 }
 
 /// Whether the server serves `pods/resize`. A feature gate can disable it in any version.
-pub async fn serves_resize(client: &kube::Client) -> Result<bool, Failure> {
+pub async fn serves_resize(client: &kube::Client) -> Result<bool, OperationError> {
     let list = client.list_core_api_resources("v1").await;
-    let list = list.map_err(|error| Failure::new("discover API resources", &error))?;
+    let list = list.map_err(|error| OperationError::new("discover API resources", &error))?;
     Ok(list.resources.iter().any(|resource| resource.name == "pods/resize"))
 }
 
 /// The served versions of an API group, preferred version first. Empty if the group is not served.
-pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<String>, Failure> {
+pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<String>, OperationError> {
     let list = client.list_api_groups().await;
-    let list = list.map_err(|error| Failure::new("discover API groups", &error))?;
+    let list = list.map_err(|error| OperationError::new("discover API groups", &error))?;
     let Some(found) = list.groups.into_iter().find(|each| each.name == group) else { return Ok(Vec::new()) };
     let preferred = found.preferred_version.map(|version| version.version);
     let others = found.versions.into_iter().map(|version| version.version);
@@ -95,11 +95,11 @@ pub async fn served_versions(client: &kube::Client, group: &str) -> Result<Vec<S
 }
 
 /// Whether the namespace exists. `None` if the user cannot read it.
-pub async fn namespace_exists(client: &kube::Client, name: &str) -> Result<Option<bool>, Failure> {
+pub async fn namespace_exists(client: &kube::Client, name: &str) -> Result<Option<bool>, OperationError> {
     match Api::<Namespace>::all(client.clone()).get_metadata_opt(name).await {
         Ok(found) => Ok(Some(found.is_some())),
         Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
-        Err(error) => Err(Failure::new(format!("read namespace {name}"), &error)),
+        Err(error) => Err(OperationError::new(format!("read namespace {name}"), &error)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Parsing of HTTP `Warning` headers, which kube drops. The API server uses them for deprecations and unknown fields.
 
 /// Parses a comma-separated list of `299 - "text"` entries. Malformed entries are skipped.
-pub fn texts(header: &str) -> Vec<String> {
+pub fn parse_warnings(header: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = header;
     while let Some(start) = rest.find('"') {
@@ -51,6 +51,6 @@ mod tests {
     #[case("nonsense", &[])]
     #[case(r#"299 - "unfinished"#, &["unfinished"])]
     fn parses_warning_headers(#[case] header: &str, #[case] expected: &[&str]) {
-        assert_eq!(texts(header), expected);
+        assert_eq!(parse_warnings(header), expected);
     }
 }

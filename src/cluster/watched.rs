@@ -14,27 +14,27 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::lifecycle::Change;
+use super::lifecycle::LifecycleWatchEvent;
 use super::lifecycle_kube::changes;
 
 /// Maximum wait for the initial list.
-const LISTS_WITHIN: Duration = Duration::from_secs(10);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub struct Watched<V> {
-    seen: watch::Receiver<Seen<V>>,
-    begun: Instant,
+pub struct Reflector<V> {
+    seen: watch::Receiver<ReflectorStore<V>>,
+    started_at: Instant,
     /// The watch task, aborted on drop.
     _reading: JoinSet<()>,
 }
 
-struct Seen<V> {
+struct ReflectorStore<V> {
     /// Objects by UID.
     objects: BTreeMap<Box<str>, V>,
     /// Whether the cache is synced. `None` before the first response.
-    is_sure: Option<bool>,
+    is_synced: Option<bool>,
 }
 
-impl<V: Clone + Send + Sync + 'static> Watched<V> {
+impl<V: Clone + Send + Sync + 'static> Reflector<V> {
     pub fn of<K>(api: Api<K>, config: watcher::Config, view: fn(&K) -> Option<V>) -> Self
     where
         K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
@@ -43,42 +43,42 @@ impl<V: Clone + Send + Sync + 'static> Watched<V> {
     }
 
     /// Builds the cache from events that pair each object with its UID.
-    pub(super) fn new(mut changes: BoxStream<'static, Change<(Box<str>, V)>>) -> Self {
-        let (sender, seen) = watch::channel(Seen { objects: BTreeMap::new(), is_sure: None });
+    pub(super) fn new(mut changes: BoxStream<'static, LifecycleWatchEvent<(Box<str>, V)>>) -> Self {
+        let (sender, seen) = watch::channel(ReflectorStore { objects: BTreeMap::new(), is_synced: None });
         let mut reading = JoinSet::new();
         let read = async move {
             while let Some(change) = changes.next().await {
-                let is_final = matches!(change, Change::Blind { is_forbidden: true, .. });
-                sender.send_modify(|seen| seen.note(change));
+                let is_final = matches!(change, LifecycleWatchEvent::Disconnected { is_forbidden: true, .. });
+                sender.send_modify(|seen| seen.apply(change));
                 if is_final {
                     return;
                 }
             }
         };
         reading.spawn(read);
-        Self { seen, begun: Instant::now(), _reading: reading }
+        Self { seen, started_at: Instant::now(), _reading: reading }
     }
 
     /// The objects that match `filter`. `None` if the cache may be stale.
-    pub async fn all(&self, filter: impl Fn(&V) -> bool) -> Option<Vec<V>> {
+    pub async fn list(&self, filter: impl Fn(&V) -> bool) -> Option<Vec<V>> {
         let mut seen = self.seen.clone();
-        let _ = timeout_at(self.begun + LISTS_WITHIN, seen.wait_for(|seen| seen.is_sure.is_some())).await;
+        let _ = timeout_at(self.started_at + SYNC_TIMEOUT, seen.wait_for(|seen| seen.is_synced.is_some())).await;
         let seen = seen.borrow();
-        (seen.is_sure == Some(true)).then(|| seen.objects.values().filter(|one| filter(one)).cloned().collect())
+        (seen.is_synced == Some(true)).then(|| seen.objects.values().filter(|one| filter(one)).cloned().collect())
     }
 }
 
-impl<V> Seen<V> {
-    fn note(&mut self, change: Change<(Box<str>, V)>) {
-        self.is_sure = Some(!matches!(change, Change::Blind { .. }));
+impl<V> ReflectorStore<V> {
+    fn apply(&mut self, change: LifecycleWatchEvent<(Box<str>, V)>) {
+        self.is_synced = Some(!matches!(change, LifecycleWatchEvent::Disconnected { .. }));
         match change {
-            Change::Listed(all) => {
+            LifecycleWatchEvent::Listed(all) => {
                 self.objects.clear();
                 self.objects.extend(all);
             }
-            Change::Seen((uid, one)) => drop(self.objects.insert(uid, one)),
-            Change::Deleted(uid) => drop(self.objects.remove(&uid)),
-            Change::Blind { .. } => {}
+            LifecycleWatchEvent::Applied((uid, one)) => drop(self.objects.insert(uid, one)),
+            LifecycleWatchEvent::Deleted(uid) => drop(self.objects.remove(&uid)),
+            LifecycleWatchEvent::Disconnected { .. } => {}
         }
     }
 }
@@ -90,25 +90,25 @@ mod tests {
 
     use super::*;
 
-    type Told = Change<(Box<str>, u8)>;
+    type Told = LifecycleWatchEvent<(Box<str>, u8)>;
 
     fn listed() -> Told {
-        Change::Listed(vec![("a".into(), 1), ("b".into(), 2)])
+        LifecycleWatchEvent::Listed(vec![("a".into(), 1), ("b".into(), 2)])
     }
 
     fn blind(is_forbidden: bool) -> Told {
-        Change::Blind { reason: String::new(), is_forbidden }
+        LifecycleWatchEvent::Disconnected { reason: String::new(), is_forbidden }
     }
 
     #[rstest]
     #[case::a_silent_server(vec![], None)]
-    #[case::changes(vec![listed(), Change::Seen(("b".into(), 3)), Change::Deleted("a".into())], Some(vec![3]))]
+    #[case::changes(vec![listed(), LifecycleWatchEvent::Applied(("b".into(), 3)), LifecycleWatchEvent::Deleted("a".into())], Some(vec![3]))]
     #[case::broken(vec![listed(), blind(false)], None)]
-    #[case::relisted(vec![listed(), blind(false), Change::Listed(Vec::new())], Some(Vec::new()))]
+    #[case::relisted(vec![listed(), blind(false), LifecycleWatchEvent::Listed(Vec::new())], Some(Vec::new()))]
     #[case::forbidden(vec![listed(), blind(true), listed()], None)]
     #[tokio::test(start_paused = true)]
     async fn only_a_synced_cache_returns_objects(#[case] changes: Vec<Told>, #[case] want: Option<Vec<u8>>) {
-        let watched = Watched::new(stream::iter(changes).chain(stream::pending()).boxed());
-        assert_eq!(watched.all(|_| true).await, want);
+        let watched = Reflector::new(stream::iter(changes).chain(stream::pending()).boxed());
+        assert_eq!(watched.list(|_| true).await, want);
     }
 }

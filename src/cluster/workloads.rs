@@ -9,14 +9,14 @@ use kube::core::{Expression, Selector, SelectorExt};
 use kube::{Api, Client};
 use serde_json::json;
 
-use super::scalers::scalers;
-use super::seen_pod::Block;
-use super::seen_workload::{SeenWorkload, Status, api, resource};
+use super::scalers::list_hpas;
+use super::seen_pod::PartialResources;
+use super::seen_workload::{PartialWorkload, Status, api, resource};
 use super::translate::template_resources;
 use super::{ClusterError, argo};
 use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
-use crate::core::persist::{Delivery, Owner, REVISION};
-use crate::core::workload::{Relative, Rival, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::persist::{ManagedBy, OperatorOwner, REVISION};
+use crate::core::workload::{ConflictingController, RelatedWorkload, WorkloadKind, WorkloadRef, WorkloadView};
 
 /// The template revision label of StatefulSet and DaemonSet pods.
 const REVISION_HASH: &str = "controller-revision-hash";
@@ -30,11 +30,11 @@ pub async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<Wor
     let view = view(reference, &found);
     Ok(Some(match reference.kind {
         WorkloadKind::Deployment | WorkloadKind::Rollout => {
-            let sets = sets(client, &view).await?;
-            with_sets(view, sets)
+            let sets = list_replica_sets(client, &view).await?;
+            with_replica_sets(view, sets)
         }
         WorkloadKind::StatefulSet => {
-            let is_paused = keeps_back(&found);
+            let is_paused = partition_holds_pods(&found);
             let template_hash = found.status.and_then(|status| status.update_revision);
             WorkloadView { template_hash, is_paused, ..view }
         }
@@ -52,37 +52,37 @@ pub async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<Wor
 async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> WorkloadView {
     let owners = meta.owner_references.iter().flatten().filter(|owner| owner.controller == Some(true));
     let owner = owners.filter_map(|owner| {
-        let kind = WorkloadKind::named(&owner.kind).filter(|kind| kind.has_replica_sets())?;
+        let kind = WorkloadKind::from_kind(&owner.kind).filter(|kind| kind.has_replica_sets())?;
         Some(relative(&view.reference, kind, owner.name.clone(), owner.uid.clone()))
     });
-    let relatives = owner.collect::<Vec<_>>();
-    let mut rivals = view.rivals;
-    if let [Relative { reference: deployment, .. }] = &*relatives
+    let related = owner.collect::<Vec<_>>();
+    let mut conflicting_controllers = view.conflicting_controllers;
+    if let [RelatedWorkload { reference: deployment, .. }] = &*related
         && deployment.kind == WorkloadKind::Deployment
     {
         // The controller of the owning Deployment also conflicts with the ReplicaSet.
         let found = get(client, deployment).await;
-        rivals = found.ok().flatten().map(|found| owner_of(&found.metadata)).unwrap_or_default();
+        conflicting_controllers = found.ok().flatten().map(|found| owner_of(&found.metadata)).unwrap_or_default();
     }
-    WorkloadView { rivals, relatives, ..view }
+    WorkloadView { conflicting_controllers, related, ..view }
 }
 
 /// The workload as JSON. `None` if it does not exist.
 pub async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
     let resource = resource(reference.kind);
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource);
-    let found = api.get_opt(&reference.name).await.map_err(|error| unread(reference, &error))?;
+    let found = api.get_opt(&reference.name).await.map_err(|error| read_error(reference, &error))?;
     Ok(found.as_ref().map(|found| json!(found).to_string()))
 }
 
-pub(super) fn unread(reference: &WorkloadRef, error: &kube::Error) -> ClusterError {
+pub(super) fn read_error(reference: &WorkloadRef, error: &kube::Error) -> ClusterError {
     ClusterError::of(format!("cannot read {reference} in namespace {}", reference.namespace), error)
 }
 
 /// A `VerticalPodAutoscaler` as JSON. `None` if it does not exist. Uses `list`, the only verb that kapr's role grants.
-pub async fn autoscaler(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
+pub async fn read_vpa(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
     let only = ListParams::default().fields(&format!("metadata.name={name}"));
-    let list = autoscalers(client, namespace).list(&only).await;
+    let list = vpa_api(client, namespace).list(&only).await;
     let list = list.map_err(|error| match error {
         kube::Error::Api(status) if status.code == 404 => ClusterError::Unknown {
             operation: format!("cannot read VerticalPodAutoscaler {name}"),
@@ -101,14 +101,18 @@ pub async fn autoscaler(client: &Client, namespace: &str, name: &str) -> Result<
     }))
 }
 
-fn autoscalers(client: &Client, namespace: &str) -> Api<DynamicObject> {
+fn vpa_api(client: &Client, namespace: &str) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk("autoscaling.k8s.io", "v1", "VerticalPodAutoscaler");
     let resource = ApiResource::from_gvk_with_plural(&kind, "verticalpodautoscalers");
     Api::namespaced_with(client.clone(), namespace, &resource)
 }
 
 /// The Deployments, `StatefulSets` and `DaemonSets` that match a label selector.
-pub async fn labelled(client: &Client, namespace: &str, selector: &str) -> Result<Vec<WorkloadRef>, ClusterError> {
+pub async fn list_by_selector(
+    client: &Client,
+    namespace: &str,
+    selector: &str,
+) -> Result<Vec<WorkloadRef>, ClusterError> {
     let params = ListParams::default().labels(selector);
     let mut found = Vec::new();
     for kind in [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::DaemonSet] {
@@ -120,28 +124,28 @@ pub async fn labelled(client: &Client, namespace: &str, selector: &str) -> Resul
     Ok(found)
 }
 
-async fn get(client: &Client, reference: &WorkloadRef) -> Result<Option<SeenWorkload>, ClusterError> {
+async fn get(client: &Client, reference: &WorkloadRef) -> Result<Option<PartialWorkload>, ClusterError> {
     let api = api(client, reference.kind, &reference.namespace);
-    api.get_opt(&reference.name).await.map_err(|error| unread(reference, &error))
+    api.get_opt(&reference.name).await.map_err(|error| read_error(reference, &error))
 }
 
 /// The ReplicaSets of a workload.
-pub(super) async fn sets(client: &Client, of: &WorkloadView) -> Result<Vec<Set>, ClusterError> {
+pub(super) async fn list_replica_sets(client: &Client, of: &WorkloadView) -> Result<Vec<ReplicaSetInfo>, ClusterError> {
     let api = api(client, WorkloadKind::ReplicaSet, &of.reference.namespace);
     let sets = api.list(&ListParams::default().labels(&of.selector)).await;
     let sets = sets.map_err(|e| ClusterError::of(format!("cannot list the ReplicaSets of {}", of.reference), &e))?;
-    Ok(sets.items.iter().filter_map(Set::of).filter(|set| set.owner == of.uid).collect())
+    Ok(sets.items.iter().filter_map(ReplicaSetInfo::of).filter(|set| set.owner == of.uid).collect())
 }
 
 /// Converts a Deployment, without its ReplicaSets.
-pub(super) fn deployment_view(found: &SeenWorkload) -> Option<WorkloadView> {
+pub(super) fn deployment_view(found: &PartialWorkload) -> Option<WorkloadView> {
     let (namespace, name) = (found.metadata.namespace.clone()?, found.metadata.name.clone()?);
     Some(view(&WorkloadRef { kind: WorkloadKind::Deployment, namespace, name }, found))
 }
 
 /// The fields of a ReplicaSet that its owner's view needs.
 #[derive(Clone)]
-pub(super) struct Set {
+pub(super) struct ReplicaSetInfo {
     pub uid: String,
     /// The UID of its controller.
     pub owner: String,
@@ -152,8 +156,8 @@ pub(super) struct Set {
     pub min_collision_count: Option<i64>,
 }
 
-impl Set {
-    pub(super) fn of(set: &SeenWorkload) -> Option<Self> {
+impl ReplicaSetInfo {
+    pub(super) fn of(set: &PartialWorkload) -> Option<Self> {
         let (meta, hashes) = (&set.metadata, [ROLLOUT_HASH, "pod-template-hash"]);
         let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
         Some(Self {
@@ -170,23 +174,23 @@ impl Set {
     }
 }
 
-pub(super) fn with_sets(view: WorkloadView, sets: Vec<Set>) -> WorkloadView {
+pub(super) fn with_replica_sets(view: WorkloadView, sets: Vec<ReplicaSetInfo>) -> WorkloadView {
     let newest = sets.iter().max_by_key(|set| set.revision);
     let template_hash = newest.and_then(|set| set.template_hash.clone());
     let pod_owners = sets.iter().map(|set| set.uid.clone()).collect();
     let with_pods = sets.into_iter().filter(|set| set.has_pods);
-    let relative = |set: Set| relative(&view.reference, WorkloadKind::ReplicaSet, set.name, set.uid);
-    let relatives = with_pods.map(relative).collect();
-    WorkloadView { template_hash, pod_owners, relatives, ..view }
+    let relative = |set: ReplicaSetInfo| relative(&view.reference, WorkloadKind::ReplicaSet, set.name, set.uid);
+    let related = with_pods.map(relative).collect();
+    WorkloadView { template_hash, pod_owners, related, ..view }
 }
 
-fn relative(of: &WorkloadRef, kind: WorkloadKind, name: String, uid: String) -> Relative {
-    Relative { reference: WorkloadRef { kind, namespace: of.namespace.clone(), name }, uid }
+fn relative(of: &WorkloadRef, kind: WorkloadKind, name: String, uid: String) -> RelatedWorkload {
+    RelatedWorkload { reference: WorkloadRef { kind, namespace: of.namespace.clone(), name }, uid }
 }
 
 /// Whether a partition holds pods at an older revision. Once all pods have the current revision, new pods get it
 /// regardless of the partition.
-fn keeps_back(set: &SeenWorkload) -> bool {
+fn partition_holds_pods(set: &PartialWorkload) -> bool {
     let rolling = set.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
     let has_partition = rolling.and_then(|rolling| rolling.partition).unwrap_or(0) > 0;
     let is_rolled_out = set.status.as_ref().is_some_and(|status| {
@@ -195,8 +199,8 @@ fn keeps_back(set: &SeenWorkload) -> bool {
     has_partition && !is_rolled_out
 }
 
-fn owner_of(meta: &ObjectMeta) -> Vec<Rival> {
-    Owner::of(&json!(meta)).map(Rival::Owner).into_iter().collect()
+fn owner_of(meta: &ObjectMeta) -> Vec<ConflictingController> {
+    OperatorOwner::of(&json!(meta)).map(ConflictingController::Owner).into_iter().collect()
 }
 
 fn is_owned_by(meta: &ObjectMeta, uid: &str) -> bool {
@@ -216,7 +220,7 @@ async fn newest_revision(client: &Client, view: &WorkloadView) -> Option<String>
     own.max_by_key(|revision| revision.revision)?.metadata.labels?.get(REVISION_HASH).cloned()
 }
 
-pub(super) fn view<S: Clone>(reference: &WorkloadRef, found: &SeenWorkload<S>) -> WorkloadView {
+pub(super) fn view<S: Clone>(reference: &WorkloadRef, found: &PartialWorkload<S>) -> WorkloadView {
     let (meta, spec) = (&found.metadata, &found.spec);
     let uid = meta.uid.clone().unwrap_or_default();
     let template = spec.template.as_ref();
@@ -230,16 +234,16 @@ pub(super) fn view<S: Clone>(reference: &WorkloadRef, found: &SeenWorkload<S>) -
         terminating: meta.deletion_timestamp.is_some(),
         replicas: replicas.and_then(|n| u64::try_from(n).ok()).unwrap_or(1),
         template: pod.map(template_resources).unwrap_or_default(),
-        own: pod.and_then(|pod| pod.resources.as_ref()).map(Block::resources).unwrap_or_default(),
+        pod_level: pod.and_then(|pod| pod.resources.as_ref()).map(PartialResources::resources).unwrap_or_default(),
         template_hash: meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash").cloned()),
         selector: spec.selector.as_ref().map(selector_text).unwrap_or_default(),
-        carries: of_pods.and_then(|meta| meta.annotations.as_ref()?.get(REVISION).cloned()),
+        revision_annotation: of_pods.and_then(|meta| meta.annotations.as_ref()?.get(REVISION).cloned()),
         pod_labels: of_pods.and_then(|meta| meta.labels.clone()).unwrap_or_default(),
-        rivals: owner_of(meta),
-        relatives: Vec::new(),
+        conflicting_controllers: owner_of(meta),
+        related: Vec::new(),
         stale_hash: None,
         is_paused: spec.paused == Some(true),
-        delivery: Delivery::of(&json!(meta)),
+        managed_by: ManagedBy::of(&json!(meta)),
     }
 }
 
@@ -270,15 +274,19 @@ fn parse(selector: &LabelSelector) -> Option<Selector> {
 }
 
 /// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.
-pub async fn rivals(client: &Client, reference: &WorkloadRef) -> Vec<Rival> {
-    let mut rivals =
-        scalers(client, reference).await.unwrap_or_default().into_iter().map(Rival::Hpa).collect::<Vec<_>>();
-    rivals.extend(vertical_scalers(client, reference).await);
+pub async fn conflicting_controllers(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
+    let mut rivals = list_hpas(client, reference)
+        .await
+        .unwrap_or_default()
+        .into_iter()
+        .map(ConflictingController::Hpa)
+        .collect::<Vec<_>>();
+    rivals.extend(conflicting_vpas(client, reference).await);
     rivals
 }
 
-async fn vertical_scalers(client: &Client, reference: &WorkloadRef) -> Vec<Rival> {
-    let Ok(list) = autoscalers(client, &reference.namespace).list(&ListParams::default()).await else {
+async fn conflicting_vpas(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
+    let Ok(list) = vpa_api(client, &reference.namespace).list(&ListParams::default()).await else {
         return Vec::new();
     };
     list.items
@@ -289,7 +297,10 @@ async fn vertical_scalers(client: &Client, reference: &WorkloadRef) -> Vec<Rival
                 && target.get("name")?.as_str()? == reference.name;
             // The default mode updates pods.
             let mode = vpa.data.pointer("/spec/updatePolicy/updateMode").and_then(|m| m.as_str()).unwrap_or("Recreate");
-            ours.then(|| Rival::Vpa { name: vpa.metadata.name.unwrap_or_default(), mode: mode.to_owned() })
+            ours.then(|| ConflictingController::Vpa {
+                name: vpa.metadata.name.unwrap_or_default(),
+                mode: mode.to_owned(),
+            })
         })
         .collect()
 }
@@ -321,6 +332,6 @@ mod tests {
                 "replicas": 3, "observedGeneration": observed, "currentRevision": current, "updateRevision": "new",
             },
         });
-        assert_eq!(keeps_back(&serde_json::from_value(set).unwrap()), want);
+        assert_eq!(partition_holds_pods(&serde_json::from_value(set).unwrap()), want);
     }
 }

@@ -16,9 +16,9 @@ pub async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputFlags) -
     let Clusters { sessions, is_partial } = open(&args.clusters, kube, output, "status").await?;
     if args.workload.workload.is_empty() {
         let exit = status::list(args, &sessions).await?;
-        return Ok(if is_partial { Exit::DoneExcept } else { exit });
+        return Ok(if is_partial { Exit::PartiallyDone } else { exit });
     }
-    one_after_the_other(&sessions, is_partial, async |session| status::run(args, session).await).await
+    show_each(&sessions, is_partial, async |session| status::run(args, session).await).await
 }
 
 pub async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
@@ -29,14 +29,14 @@ pub async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags)
         }
         history::run(args, session).await
     };
-    one_after_the_other(&sessions, is_partial, show).await
+    show_each(&sessions, is_partial, show).await
 }
 
 async fn open(clusters: &ContextsArg, kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Clusters> {
     Clusters::open(&clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, verb).await
 }
 
-async fn one_after_the_other(
+async fn show_each(
     sessions: &[Session],
     is_partial: bool,
     show: impl AsyncFn(&Session) -> CommandResult,
@@ -47,23 +47,23 @@ async fn one_after_the_other(
             print(if session.output.output.name() == "yaml" { "---\n" } else { "\n" })?;
         }
         if let Err(error) = show(session).await {
-            failed_in(session, &error);
+            warn_failed(session, &error);
             failed.push(error);
         }
     }
-    Ok(ended(failed, sessions)?.max(if is_partial { Exit::DoneExcept } else { Exit::Done }))
+    Ok(combined_exit(failed, sessions)?.max(if is_partial { Exit::PartiallyDone } else { Exit::Done }))
 }
 
-pub fn failed_in(session: &Session, error: &CommandError) {
+pub fn warn_failed(session: &Session, error: &CommandError) {
     let context = session.connection.context.as_deref().unwrap_or_default();
     warn(&[format!("context {context}: {:#}", error.error)]);
 }
 
 /// Fails only if every cluster failed.
-pub fn ended(mut failed: Vec<CommandError>, sessions: &[Session]) -> CommandResult {
+pub fn combined_exit(mut failed: Vec<CommandError>, sessions: &[Session]) -> CommandResult {
     match failed.pop() {
         None => Ok(Exit::Done),
         Some(last) if failed.len() + 1 == sessions.len() => Err(last),
-        Some(_) => Ok(Exit::DoneExcept),
+        Some(_) => Ok(Exit::PartiallyDone),
     }
 }

@@ -9,8 +9,8 @@ use futures::stream::{StreamExt as _, iter};
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::{Semaphore, watch};
 
-use super::bring::{Bringer, Unchanged};
-use super::conduct::{Stage, Task, conduct_on, exit_of};
+use super::bring::{DeployCommand, Unchanged};
+use super::conduct::{RunEnvironment, RunTask, execute_run_in, exit_of};
 use super::confirm::confirm;
 use super::flags::{KubeFlags, OutputFlags};
 use super::fleet::ContextsArg;
@@ -24,22 +24,22 @@ use super::workload_arg::{full_name, parse_all};
 use crate::clock::Clock as _;
 use crate::core::adopt::fit;
 use crate::core::adopt::request::AdoptRequest;
-use crate::core::consent::Agreed;
+use crate::core::consent::ConsentDecision;
 use crate::core::exit::Exit;
 use crate::core::fleet::Parallel;
 use crate::core::journal::{Record, Run};
-use crate::core::lock::readable;
+use crate::core::lock::format_holder;
 use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
-use crate::core::status::{Operator, command};
+use crate::core::status::{LeaseHolder, command};
 use crate::core::workload::WorkloadRef;
-use crate::engine::{Adoptable, Door, at_work};
+use crate::engine::{Adoptable, DeployGate, lease_holder};
 use crate::error::{CommandError, CommandResult};
-use crate::render::adopt::Adopted;
+use crate::render::adopt::AdoptReporter;
 use crate::render::mode::OutputFlag;
 use crate::render::text::plural;
 use crate::render::wording::changes;
-use crate::store::{Store as _, Subject};
+use crate::store::{RecordOwner, Store as _};
 
 /// Write validated values into the pod template without replacing pods
 ///
@@ -97,7 +97,7 @@ pub struct AdoptArgs {
 const PREFLIGHTS: usize = 16;
 
 /// A workload that is to be adopted.
-struct Ready<'a> {
+struct AdoptTarget<'a> {
     session: &'a Session,
     /// The workload's name in the output.
     label: String,
@@ -124,7 +124,7 @@ pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> Co
     if args.command.is_empty() && std::env::args_os().next_back().is_some_and(|last| last == "--") {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));
     }
-    let Clusters { sessions, is_partial } = if args.clusters.is_asked() {
+    let Clusters { sessions, is_partial } = if args.clusters.is_set() {
         Clusters::open(&args.clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, "adopt")
             .await?
     } else {
@@ -136,28 +136,27 @@ pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> Co
     }
     let (ready, unchanged) = preflight(args, &sessions).await?;
     // The command runs even if no workload has to be held.
-    let proceeds =
-        if ready.is_empty() { !args.command.is_empty() } else { confirm(&question(args, &ready), args.yes)? };
-    let floor = if is_partial { Exit::DoneExcept } else { Exit::Done };
+    let proceeds = if ready.is_empty() { !args.command.is_empty() } else { confirm(&prompt(args, &ready), args.yes)? };
+    let floor = if is_partial { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
         return Ok(floor);
     }
-    let doors = ready.iter().map(|_| Door::default()).collect::<Vec<_>>();
+    let doors = ready.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
     let (bringer, slots) =
-        (Bringer::new(&args.command), Semaphore::new(args.parallel.of(ready.len()).min(ready.len())));
-    let work = ready.into_iter().zip(&doors).map(|(one, door)| {
+        (DeployCommand::new(&args.command), Semaphore::new(args.parallel.of(ready.len()).min(ready.len())));
+    let work = ready.into_iter().zip(&doors).map(|(one, gate)| {
         let (slots, stop) = (&slots, bringer.stopped());
         async move {
             let slot = slots.acquire().await;
             // A held workload frees its slot, because the command runs only when all are held.
             let free_slot = async {
-                door.is_shut().await;
+                gate.ready().await;
                 drop(slot);
             };
-            tokio::join!(Box::pin(adopt(args, one, door, stop)), free_slot).0
+            tokio::join!(Box::pin(adopt(args, one, gate, stop)), free_slot).0
         }
     });
-    let (ends, brought) = bringer.beside(join_all(work), &doors).await;
+    let (ends, brought) = bringer.run_alongside(join_all(work), &doors).await;
     // Reported before any workload's error, so that the user knows whether the command ran.
     let brought = bringer.result(brought, &unchanged).await;
     let worst = ends.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
@@ -168,30 +167,31 @@ pub async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> Co
 async fn preflight<'a>(
     args: &AdoptArgs,
     sessions: &'a [Session],
-) -> CommandResult<(Vec<Ready<'a>>, Vec<Unchanged<'a>>)> {
+) -> CommandResult<(Vec<AdoptTarget<'a>>, Vec<Unchanged<'a>>)> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
-        let checked = session.before().ask_to_adopt(&reference, args.request(session.clock.now())).await;
+        let checked = session.preflight().check_adoption(&reference, args.request(session.clock.now())).await;
         if checked.is_err() {
             expect_no_holder(session, &reference).await?;
         }
         let label = label(args, session, &reference);
         let checked = checked.map_err(|error| match CommandError::from(error) {
-            error if args.clusters.is_asked() => error.hint(format!("this is about {label}")),
+            error if args.clusters.is_set() => error.hint(format!("this is about {label}")),
             error => error,
         })?;
-        Ok::<_, CommandError>(Ready { session, label, checked })
+        Ok::<_, CommandError>(AdoptTarget { session, label, checked })
     };
     let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHTS);
     let (mut ready, mut unchanged) = (Vec::new(), Vec::new());
     while let Some(one) = checks.next().await.transpose()? {
-        let Adoptable { workload, proven, new_pods, warnings } = &one.checked;
+        let Adoptable { workload, validated, new_pods, warnings } = &one.checked;
         warn(&warnings.iter().map(|warning| format!("{}: {warning}", workload.reference)).collect::<Vec<_>>());
-        warn(&fit::doubts(workload, &one.session.cluster.workload_manager));
-        let is_adopted = workload.new_pods_have(&proven.target) && (proven.is_persisted || proven.start.is_some());
+        warn(&fit::early_release_warnings(workload, &one.session.cluster.workload_manager));
+        let is_adopted =
+            workload.new_pods_have(&validated.target) && (validated.is_persisted || validated.new_run.is_some());
         if is_adopted && *new_pods == 0 && args.verify_startup.is_none() {
             let free = if args.waits_for_manifest() { ", so it is not held" } else { "" };
             print(&format!("{} unchanged: the template has the values of its pods{free}\n", one.label))?;
-            unchanged.push((one.session, workload.reference.clone(), proven.target.clone()));
+            unchanged.push((one.session, workload.reference.clone(), validated.target.clone()));
         } else {
             ready.push(one);
         }
@@ -205,7 +205,7 @@ fn context(session: &Session) -> &str {
 
 /// Adds the context and the namespace where the selection may span several.
 fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String {
-    let context = args.clusters.is_asked().then(|| format!("context {}", context(session)));
+    let context = args.clusters.is_set().then(|| format!("context {}", context(session)));
     let namespace =
         (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
     let place = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
@@ -215,9 +215,9 @@ fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String 
 /// Fails with the lease holder, if there is one: that explains a refusal best.
 async fn expect_no_holder(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
     let workload = session.workload(reference).await?;
-    let operator = at_work(session.store.read_lease(&Subject::of(&workload)).await, session.clock.now());
-    let Operator::Held { identity, silent: None, .. } = operator else { return Ok(()) };
-    Err(CommandError::say(Exit::HeldByAnother, format!("{reference} is held by {}", readable(&identity)))
+    let operator = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
+    let LeaseHolder::Held { identity, expired_age: None, .. } = operator else { return Ok(()) };
+    Err(CommandError::from_message(Exit::LeaseHeld, format!("{reference} is held by {}", format_holder(&identity)))
         .hint(format!("to follow it: {}", command("status -w", reference)))
         .hint(format!(
             "if that process has died, this command takes over within a minute: {}",
@@ -244,9 +244,9 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
         (_, None) => Ok(selected),
         (Some(selector), Some(session)) => {
             let namespace = &session.connection.namespace;
-            let sentence =
+            let message =
                 format!("no workload in namespace {namespace:?} has the labels {selector} and a validated run");
-            Err(CommandError::refused(sentence).hint(format!("kubectl kapr status -n {namespace}")))
+            Err(CommandError::refused(message).hint(format!("kubectl kapr status -n {namespace}")))
         }
         (None, Some(_)) => {
             Err(CommandError::refused("none of these workloads has a run").hint("kubectl kapr status -A"))
@@ -255,8 +255,8 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
 }
 
 async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<WorkloadRef>> {
-    let labelled = session.cluster.labelled(&session.connection.namespace, selector).await?;
-    let records = super::status::listed(session, false).await?;
+    let labelled = session.cluster.list_workloads(&session.connection.namespace, selector).await?;
+    let records = super::status::list_records(session, false).await?;
     let is_validated = |record: &Record| record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some();
     let found = records.into_iter().filter(|one| one.record.as_ref().is_ok_and(is_validated));
     Ok(found.map(|one| one.workload).filter(|workload| labelled.contains(workload)).collect())
@@ -270,11 +270,11 @@ async fn with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<Wo
         let (workload, filename) = (args.workload.clone(), args.filename.clone());
         let source =
             SourceArgs { workload, filename, recursive: args.recursive, checked: true, ..SourceArgs::default() };
-        source.read(&session.here(), None).await?.into_iter().map(|one| one.recommendation.workload).collect()
+        source.read(&session.load_context(), None).await?.into_iter().map(|one| one.recommendation.workload).collect()
     };
     let has_run = |reference: WorkloadRef| async move {
         let Some(workload) = session.find(&reference).await? else { return Ok((reference, false)) };
-        Ok::<_, CommandError>((reference, session.store.read(&Subject::of(&workload)).await?.record.run.is_some()))
+        Ok::<_, CommandError>((reference, session.store.read(&RecordOwner::of(&workload)).await?.record.run.is_some()))
     };
     let (mut checks, mut found) = (iter(named).map(has_run).buffered(PREFLIGHTS), Vec::new());
     while let Some((reference, has_run)) = checks.next().await.transpose()? {
@@ -287,12 +287,13 @@ async fn with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<Wo
     Ok(found)
 }
 
-fn question(args: &AdoptArgs, ready: &[Ready<'_>]) -> String {
-    let one = |Ready { label, checked: Adoptable { workload, proven, new_pods, .. }, .. }: &Ready<'_>| {
-        let changes = changes(&proven.target, std::slice::from_ref(&workload.template), "→").join("; ");
-        let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
-        format!("{label}: {changes}{}", if *new_pods == 0 { "" } else { &resizes })
-    };
+fn prompt(args: &AdoptArgs, ready: &[AdoptTarget<'_>]) -> String {
+    let one =
+        |AdoptTarget { label, checked: Adoptable { workload, validated, new_pods, .. }, .. }: &AdoptTarget<'_>| {
+            let changes = changes(&validated.target, std::slice::from_ref(&workload.template), "→").join("; ");
+            let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
+            format!("{label}: {changes}{}", if *new_pods == 0 { "" } else { &resizes })
+        };
     let all = ready.iter().map(one).collect::<Vec<_>>().join(". ");
     let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
     let namespace = distinct(ready.iter().map(|one| one.checked.workload.reference.namespace.as_str()).collect());
@@ -311,47 +312,53 @@ fn question(args: &AdoptArgs, ready: &[Ready<'_>]) -> String {
     )
 }
 
-async fn adopt(args: &AdoptArgs, one: Ready<'_>, door: &Door, stop: watch::Receiver<Option<i32>>) -> CommandResult {
-    let Ready { session, label, checked: one } = one;
+async fn adopt(
+    args: &AdoptArgs,
+    one: AdoptTarget<'_>,
+    deploy_gate: &DeployGate,
+    stop: watch::Receiver<Option<i32>>,
+) -> CommandResult {
+    let AdoptTarget { session, label, checked: one } = one;
     // Interrupted while it waited for a slot. The exit code comes from the signal.
     if stop.borrow().is_some() {
-        door.answer(false);
+        deploy_gate.set_ready(false);
         return Ok(Exit::Done);
     }
-    let (reference, number) = (one.workload.reference.clone(), one.proven.run);
+    let (reference, number) = (one.workload.reference.clone(), one.validated.run);
     let request = args.request(session.clock.now());
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
-        OutputFlag::Text => Screen::new(Box::new(Adopted::new(label, session.streams())), session.clock),
+        OutputFlag::Text => Screen::new(Box::new(AdoptReporter::new(label, session.streams())), session.clock),
     };
-    let is_in_template = one.workload.new_pods_have(&one.proven.target) && one.new_pods == 0;
+    let is_in_template = one.workload.new_pods_have(&one.validated.target) && one.new_pods == 0;
     let decide = move |record: &Record| {
-        let proven = fit::proven(record, &reference)?;
+        let proven = fit::adoptable_values(record, &reference)?;
         if proven.run != number {
-            let sentence = format!("run {} of {reference} has started since the confirmation", proven.run);
-            return Err(CommandError::refused(sentence));
+            let message = format!("run {} of {reference} has started since the confirmation", proven.run);
+            return Err(CommandError::refused(message));
         }
         Ok(request.entries(record, proven, is_in_template))
     };
-    let task = Task {
-        revision: one.proven.revision.clone(),
+    let task = RunTask {
+        revision: one.validated.revision.clone(),
         workload: one.workload,
         read_at: None,
-        known: None,
-        agreed: Agreed::Yes,
+        record: None,
+        confirmation: ConsentDecision::Yes,
         decide: Box::new(decide),
         command: None,
         timeout: None,
         metrics: None,
-        beside: None,
+        background: None,
     };
-    let end = conduct_on(session, task, Stage { screen, door, traffic: None, stop: Some(stop) }).await;
+    let end =
+        execute_run_in(session, task, RunEnvironment { screen, deploy_gate, in_flight: None, stop: Some(stop) }).await;
     let end = end.map(|result| exit_of(result.exit_code));
     // A workload that has the values already needs no hold.
     let is_done = matches!(end, Ok(Exit::Done));
-    door.answer(is_done);
+    deploy_gate.set_ready(is_done);
     if !is_done {
-        door.let_go();
+        deploy_gate.cancel();
     }
     end
 }

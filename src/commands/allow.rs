@@ -4,8 +4,8 @@ use clap::Args;
 
 use super::document::{columns, show};
 use super::formats;
-use super::history::{Kept, kept};
-use super::session::{Session, print, tell};
+use super::history::{WorkloadRecord, read_workload_record};
+use super::session::{Session, print, write_stderr};
 use super::workload_arg::{WorkloadArg, full_name, parse};
 use crate::clock::Clock;
 use crate::core::exit::Exit;
@@ -38,10 +38,10 @@ pub struct AllowArgs {
 pub async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "denied")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
-    let Kept { record, .. } = kept(session, &reference).await?;
+    let WorkloadRecord { record, .. } = read_workload_record(session, &reference).await?;
     let table = |wide, columns| {
-        if record.folded.denied.is_empty() {
-            tell(&format!("no revision is denied on {reference}\n"));
+        if record.compacted.denied.is_empty() {
+            write_stderr(&format!("no revision is denied on {reference}\n"));
             return String::new();
         }
         history_view::denied_table(&record, wide, columns, session.clock.now())
@@ -52,7 +52,7 @@ pub async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
 pub async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "allow")?;
     if let Ok(reference) = parse(&args.words, &session.connection.namespace) {
-        return choices(session, &reference).await;
+        return list_denied(session, &reference).await;
     }
     let Some((prefix, workload)) = args.words.split_last() else {
         return Err(CommandError::usage("specify a workload and a revision"));
@@ -67,31 +67,31 @@ pub async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
     let workload = session.workload(&reference).await?;
     let mut allowed = String::new();
     let entry = |record: &Record| {
-        let revision = chosen(record, prefix, &reference)?;
+        let revision = find_revision(record, prefix, &reference)?;
         allowed = revision.to_string();
         Ok(Some(Entry::Allowed { revision }))
     };
-    session.note(&workload, entry).await?;
+    session.append_entry(&workload, entry).await?;
     print(&format!("{} revision {allowed} allowed\n", full_name(&reference)))?;
     Ok(Exit::Done)
 }
 
 /// Lists the denied revisions when none was specified.
-async fn choices(session: &Session, reference: &WorkloadRef) -> CommandResult {
-    let Kept { record, .. } = kept(session, reference).await?;
-    let Some(revision) = record.folded.denied.keys().next() else {
-        tell(&format!("no revision is denied on {reference}\n"));
+async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResult {
+    let WorkloadRecord { record, .. } = read_workload_record(session, reference).await?;
+    let Some(revision) = record.compacted.denied.keys().next() else {
+        write_stderr(&format!("no revision is denied on {reference}\n"));
         return Ok(Exit::Done);
     };
     print(&history_view::denied_table(&record, false, columns(), session.clock.now()))?;
     let shown = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
-    tell(&format!("\nto allow one: kubectl kapr allow {reference} {shown} -n {}\n", reference.namespace));
+    write_stderr(&format!("\nto allow one: kubectl kapr allow {reference} {shown} -n {}\n", reference.namespace));
     Ok(Exit::Usage)
 }
 
 /// The only denied revision with this prefix.
-fn chosen(record: &Record, prefix: &str, workload: &WorkloadRef) -> CommandResult<Revision> {
-    let denied = record.folded.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
+fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> CommandResult<Revision> {
+    let denied = record.compacted.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
     let denied = denied.collect::<Vec<_>>();
     let list = |revisions: &[&Revision], all: bool| {
         let show = |revision: &&Revision| if all { revision.full().to_owned() } else { revision.to_string() };
@@ -132,10 +132,10 @@ mod tests {
                 run: 1,
                 at: jiff::Timestamp::UNIX_EPOCH,
                 by: "ana@laptop".into(),
-                cause: Cause::NothingLeft { message: String::new() },
+                cause: Cause::NoPodsLeft { message: String::new() },
                 target: ContainerResources::new(),
             };
-            record.folded.denied.insert(format!("{revision:0<64}"), denial);
+            record.compacted.denied.insert(format!("{revision:0<64}"), denial);
         }
         record
     }
@@ -149,7 +149,7 @@ mod tests {
     #[case(&[], "ffff", "no revision is denied on deployment/web (exit 7)")]
     fn resolves_a_revision_prefix(#[case] denied: &[&str], #[case] prefix: &str, #[case] want: &str) {
         let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-        let got = chosen(&record(denied), prefix, &web);
+        let got = find_revision(&record(denied), prefix, &web);
         let got = got.map_or_else(|e| format!("{} (exit {})", e.error, e.exit.code()), |revision| revision.to_string());
         assert_eq!(got, want);
     }

@@ -7,10 +7,12 @@ use clap::builder::{PossibleValue, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, Args, Command};
 
-use super::flags::{OWN, choice};
+use super::flags::{DEFAULT_HEADING, choice};
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::policy::{Aggregation, AnalysisPatch, Chosen, ControlChoice, OnInconclusive, PromqlCheck};
-use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, Via};
+use crate::core::analysis::policy::{
+    Aggregation, AnalysisPatch, ControlMode, EvaluatorSpec, OnInconclusive, PromqlCheck,
+};
+use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport};
 use crate::core::policy::{parse_duration, parse_timeout};
 
 // Each flag is a field of `spec.policy.analysis` in the recommendation file.
@@ -21,8 +23,8 @@ pub struct AnalysisFlags {
     ///
     /// Comma-separated evaluators to run after each pause: cpu-throttling, cpu-pressure, memory-headroom, restarts. Add
     /// a threshold after a colon, such as memory-headroom:0.9.
-    #[arg(long, help_heading = OWN, value_name = "NAMES", value_delimiter = ',')]
-    pub analyze: Option<Vec<Chosen>>,
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "NAMES", value_delimiter = ',')]
+    pub analyze: Option<Vec<EvaluatorSpec>>,
     /// Custom query that fails above or below a value: NAME>VALUE=QUERY or NAME<VALUE=QUERY
     #[arg(long, value_name = "NAME>VALUE=QUERY", value_parser = parse_promql)]
     pub promql: Vec<PromqlCheck>,
@@ -46,7 +48,7 @@ pub struct AnalysisFlags {
     pub percent: Option<u8>,
     /// What to compare canary pods with [default: auto]
     #[arg(long, value_name = "GROUP", value_parser = control())]
-    pub control: Option<ControlChoice>,
+    pub control: Option<ControlMode>,
     /// Failed measurements in non-overlapping windows needed to fail a step [default: 2]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
     pub looks: Option<u8>,
@@ -72,7 +74,7 @@ pub struct PrometheusFlags {
     pub prometheus_service: Option<ServiceRef>,
     /// How to reach the Service [default: proxy]
     #[arg(long, value_name = "WAY", value_parser = via(), requires = "prometheus_service")]
-    pub prometheus_via: Option<Via>,
+    pub prometheus_via: Option<ServiceTransport>,
     /// Path prefix of /api/v1/query on the Service
     #[arg(long, value_name = "PATH", requires = "prometheus_service")]
     pub prometheus_path: Option<String>,
@@ -113,31 +115,31 @@ pub struct PrometheusFlags {
 
 /// A value parser whose errors omit the input, which may contain a secret. clap's own errors would echo it.
 #[derive(Clone, Copy, Debug)]
-struct Quiet<T> {
+struct NoEchoParser<T> {
     read: fn(&str) -> Option<T>,
-    wrong: &'static str,
+    error_message: &'static str,
 }
 
 /// Accepts `NAME=VALUE`, and `NAME: VALUE` as curl does.
-const HEADER: Quiet<(String, String)> = Quiet {
+const HEADER: NoEchoParser<(String, String)> = NoEchoParser {
     read: |text| {
         let (name, value) = text.split_once(['=', ':'])?;
         Some((name.trim().to_owned(), value.trim().to_owned())).filter(|(name, _)| !name.is_empty())
     },
-    wrong: "--prometheus-header: expected NAME=VALUE\n",
+    error_message: "--prometheus-header: expected NAME=VALUE\n",
 };
 
-const SERVICE: Quiet<ServiceRef> = Quiet {
+const SERVICE: NoEchoParser<ServiceRef> = NoEchoParser {
     read: |text| text.parse().ok(),
-    wrong: "--prometheus-service: expected NAMESPACE/NAME:PORT, prefixed with https: for TLS\n",
+    error_message: "--prometheus-service: expected NAMESPACE/NAME:PORT, prefixed with https: for TLS\n",
 };
 
-impl<T: Clone + Send + Sync + 'static> TypedValueParser for Quiet<T> {
+impl<T: Clone + Send + Sync + 'static> TypedValueParser for NoEchoParser<T> {
     type Value = T;
 
     fn parse_ref(&self, command: &Command, _: Option<&Arg>, value: &OsStr) -> Result<T, clap::Error> {
         let read = value.to_str().and_then(self.read);
-        read.ok_or_else(|| clap::Error::raw(ErrorKind::ValueValidation, self.wrong).with_cmd(command))
+        read.ok_or_else(|| clap::Error::raw(ErrorKind::ValueValidation, self.error_message).with_cmd(command))
     }
 }
 
@@ -149,11 +151,11 @@ fn aggregation() -> impl TypedValueParser<Value = Aggregation> {
     ])
 }
 
-fn control() -> impl TypedValueParser<Value = ControlChoice> {
+fn control() -> impl TypedValueParser<Value = ControlMode> {
     let auto = "Pods not yet resized, and each pod's own baseline";
     choice([
-        (PossibleValue::new("auto").help(auto), ControlChoice::Auto),
-        (PossibleValue::new("none").help("Use only the threshold"), ControlChoice::None),
+        (PossibleValue::new("auto").help(auto), ControlMode::Auto),
+        (PossibleValue::new("none").help("Use only the threshold"), ControlMode::None),
     ])
 }
 
@@ -165,10 +167,13 @@ fn on_inconclusive() -> impl TypedValueParser<Value = OnInconclusive> {
     ])
 }
 
-fn via() -> impl TypedValueParser<Value = Via> {
+fn via() -> impl TypedValueParser<Value = ServiceTransport> {
     choice([
-        (PossibleValue::new("proxy").help("Through the API server proxy"), Via::Proxy),
-        (PossibleValue::new("port-forward").help("Through a port-forward to a pod of the Service"), Via::PortForward),
+        (PossibleValue::new("proxy").help("Through the API server proxy"), ServiceTransport::Proxy),
+        (
+            PossibleValue::new("port-forward").help("Through a port-forward to a pod of the Service"),
+            ServiceTransport::PortForward,
+        ),
     ])
 }
 
@@ -200,7 +205,7 @@ impl AnalysisFlags {
         let asks = !self.promql.is_empty();
         // `--promql` implies the promql evaluator.
         if asks && !evaluators.iter().flatten().any(|chosen| chosen.name == "promql") {
-            evaluators.get_or_insert_default().push(Chosen { name: "promql".to_owned(), threshold: None });
+            evaluators.get_or_insert_default().push(EvaluatorSpec { name: "promql".to_owned(), threshold: None });
         }
         let patch = AnalysisPatch {
             evaluators,

@@ -10,11 +10,11 @@ use clap_complete::CompletionCandidate;
 use super::flags::KubeFlags;
 use super::workload_arg::parse;
 use crate::cluster::connect::{ConnectOptions, Connection, Invocation};
-use crate::cluster::entries::Entries;
-use crate::cluster::environment::{Environment, PluginMay};
-use crate::cluster::kubeconfig::{self, Loaded};
+use crate::cluster::entries::KubeconfigEntries;
+use crate::cluster::environment::{Environment, PluginTerminal};
+use crate::cluster::kubeconfig::{self, MergedKubeconfig};
 use crate::cluster::names;
-use crate::core::resources::Key;
+use crate::core::resources::ResourceKey;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 /// The names for `--context`.
@@ -39,7 +39,7 @@ pub fn namespaces() -> Vec<CompletionCandidate> {
 
 /// `deployment/web` and the like, for `TYPE/NAME`.
 pub fn workloads(typed: &OsStr) -> Vec<CompletionCandidate> {
-    spelled(from_cluster(names::workloads), &typed.to_string_lossy())
+    matching_prefix(from_cluster(names::workloads), &typed.to_string_lossy())
 }
 
 /// Pods and workloads, for `evict`.
@@ -49,7 +49,7 @@ pub fn pods(typed: &OsStr) -> Vec<CompletionCandidate> {
         pods.extend(workloads);
         pods
     };
-    spelled(from_cluster(both), &typed.to_string_lossy())
+    matching_prefix(from_cluster(both), &typed.to_string_lossy())
 }
 
 /// `app=`, then `app=requests.cpu=`, for `--set`.
@@ -57,22 +57,22 @@ pub fn values(typed: &OsStr) -> Vec<CompletionCandidate> {
     let typed = typed.to_string_lossy();
     let containers = async |connection: Connection| {
         let words = std::env::args().skip_while(|word| word != "--").skip(2).collect::<Vec<_>>();
-        let Some(workload) = workload_on(&words, &connection.namespace) else { return Vec::new() };
+        let Some(workload) = find_workload(&words, &connection.namespace) else { return Vec::new() };
         names::containers(&connection, &workload).await.unwrap_or_default()
     };
     let containers = if typed.contains('=') { Vec::new() } else { from_cluster(containers) };
-    candidates(values_behind(&typed, &containers))
+    candidates(set_completions(&typed, &containers))
 }
 
 /// The workload on the command line.
-fn workload_on(words: &[String], namespace: &str) -> Option<WorkloadRef> {
+fn find_workload(words: &[String], namespace: &str) -> Option<WorkloadRef> {
     let found = |words: &[String]| parse(words, namespace).ok();
     words.windows(1).find_map(found).or_else(|| words.windows(2).find_map(found))
 }
 
 /// Completes a `--set` value: first a container, then each unused key.
-fn values_behind(typed: &str, containers: &[String]) -> Vec<String> {
-    let keys = Key::ALL.map(Key::path);
+fn set_completions(typed: &str, containers: &[String]) -> Vec<String> {
+    let keys = ResourceKey::ALL.map(ResourceKey::path);
     let begins_with_key = typed.split('=').next().is_some_and(|word| keys.contains(&word));
     let container = if begins_with_key { None } else { typed.find('=') };
     let start = typed.rfind(',').or(container).map_or(0, |at| at + 1);
@@ -85,7 +85,7 @@ fn values_behind(typed: &str, containers: &[String]) -> Vec<String> {
 
 /// Filters names by the typed prefix. A typed alias is kept (`deploy/` completes to `deploy/web`), because shells
 /// discard candidates with a different prefix.
-fn spelled(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
+fn matching_prefix(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
     let kind = typed.split('/').next().unwrap_or_default();
     let is_meant = |full: &str| match WorkloadKind::parse(kind) {
         Some(kind) => kind.singular() == full,
@@ -104,25 +104,25 @@ fn candidates(names: Vec<String>) -> Vec<CompletionCandidate> {
     names.into_iter().map(CompletionCandidate::new).collect()
 }
 
-fn from_kubeconfig(which: impl FnOnce(Loaded) -> Entries) -> Vec<CompletionCandidate> {
+fn from_kubeconfig(which: impl FnOnce(MergedKubeconfig) -> KubeconfigEntries) -> Vec<CompletionCandidate> {
     let loaded = kubeconfig::load(&typed(std::env::args()), &Environment::from_process());
     candidates(loaded.map(which).unwrap_or_default().names().map(str::to_owned).collect())
 }
 
 /// Timeout for cluster lookups, during which the shell is blocked.
-const PATIENCE: Duration = Duration::from_millis(900);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(900);
 
 fn from_cluster<F: Future<Output = Vec<String>>>(ask: impl FnOnce(Connection) -> F) -> Vec<String> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
     let asking = async {
         let invocation = Invocation { command: "kubectl kapr completion".to_owned(), ..Invocation::default() };
-        let environment = Environment { plugin_may: PluginMay::KeepQuiet, ..Environment::from_process() };
+        let environment = Environment { plugin_terminal: PluginTerminal::Silent, ..Environment::from_process() };
         match Connection::open(typed(std::env::args()), environment, invocation).await {
             Ok(connection) => ask(connection).await,
             Err(_) => Vec::new(),
         }
     };
-    let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, asking).await });
+    let answer = runtime.block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, asking).await });
     // Do not wait for a credential plugin that is still running.
     runtime.shutdown_background();
     answer.unwrap_or_default()
@@ -184,7 +184,7 @@ mod tests {
     #[case("job/", &[])]
     fn names_are_offered_as_they_are_being_typed(#[case] typed: &str, #[case] want: &[&str]) {
         let names = ["deployment/web", "statefulset/db", "pod/web-1"].map(str::to_owned).to_vec();
-        let offered = spelled(names, typed).iter().map(|one| one.get_value().to_owned()).collect::<Vec<_>>();
+        let offered = matching_prefix(names, typed).iter().map(|one| one.get_value().to_owned()).collect::<Vec<_>>();
         assert_eq!(offered, want);
     }
 
@@ -203,7 +203,7 @@ mod tests {
         #[case] want: &[&str],
     ) {
         let containers = containers.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
-        assert_eq!(values_behind(typed, &containers), want);
+        assert_eq!(set_completions(typed, &containers), want);
     }
 
     #[rstest]
@@ -212,7 +212,7 @@ mod tests {
     #[case("rollout --from vpa/web --set", None)]
     fn the_workload_on_the_line_is_found(#[case] line: &str, #[case] want: Option<&str>) {
         let words = line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        assert_eq!(workload_on(&words, "shop").map(|found| found.to_string()).as_deref(), want);
+        assert_eq!(find_workload(&words, "shop").map(|found| found.to_string()).as_deref(), want);
     }
 
     #[test]

@@ -12,17 +12,17 @@ use serde_json::json;
 
 use super::analysis_flags::PrometheusFlags;
 use super::check_metrics::metrics_group;
-use super::check_rights::{namespace_check, rights_group};
+use super::check_rights::{namespace_check, permissions_group};
 use super::document::document;
 use super::flags::{KubeFlags, OutputFlags, OutputFormat, choice};
 use crate::cluster::connect::{Connection, Invocation};
 use crate::cluster::environment::Environment;
-use crate::cluster::explain::Failure;
-use crate::cluster::rights::{Purpose, grant_yaml, user_name};
+use crate::cluster::explain::OperationError;
+use crate::cluster::rights::{RbacFeature, grant_yaml, user_name};
 use crate::cluster::version::{ServerVersion, server_version, serves_resize};
 use crate::core::exit::Exit;
 use crate::error::CommandResult;
-use crate::render::text::clean;
+use crate::render::text::sanitize;
 
 /// Check that the cluster, your permissions and this machine are ready for a rollout
 ///
@@ -32,19 +32,19 @@ use crate::render::text::clean;
 pub struct CheckArgs {
     /// Print only the RBAC manifests that grant the permissions a feature is missing
     #[arg(long, value_name = "FOR", value_parser = purposes(), num_args = 0..=1, require_equals = true, default_missing_value = "rollout")]
-    pub grant: Option<Purpose>,
+    pub grant: Option<RbacFeature>,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
 }
 
 /// The values of `--grant`.
-fn purposes() -> impl TypedValueParser<Value = Purpose> {
+fn grant_parser() -> impl TypedValueParser<Value = RbacFeature> {
     choice([
-        (PossibleValue::new("rollout"), Purpose::Rollout),
-        (PossibleValue::new("evict"), Purpose::Evict),
-        (PossibleValue::new("persist"), Purpose::Persist),
-        (PossibleValue::new("adopt"), Purpose::Adopt),
-        (PossibleValue::new("verify-startup"), Purpose::VerifyStartup),
+        (PossibleValue::new("rollout"), RbacFeature::Rollout),
+        (PossibleValue::new("evict"), RbacFeature::Evict),
+        (PossibleValue::new("persist"), RbacFeature::Persist),
+        (PossibleValue::new("adopt"), RbacFeature::Adopt),
+        (PossibleValue::new("verify-startup"), RbacFeature::VerifyStartup),
     ])
 }
 
@@ -124,7 +124,7 @@ impl Report {
 }
 
 fn exit(success: bool) -> Exit {
-    if success { Exit::Done } else { Exit::RefusedBefore }
+    if success { Exit::Done } else { Exit::Refused }
 }
 
 /// Runs the checks and prints the report.
@@ -132,12 +132,12 @@ pub async fn run(args: &CheckArgs, kube: &KubeFlags, output: &OutputFlags, out: 
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), ..Invocation::default() };
     let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
     let metrics = metrics_group(&connection, &args.prometheus).await;
-    let report = report(&connection, metrics, args.grant.unwrap_or(Purpose::Rollout)).await;
+    let report = report(&connection, metrics, args.grant.unwrap_or(RbacFeature::Rollout)).await;
     if args.grant.is_some() {
         out.write_all(report.grant.as_deref().unwrap_or_default().as_bytes())?;
     } else if output.output == OutputFormat::Json {
         let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
-        writeln!(out, "{}", crate::render::text::json(&text))?;
+        writeln!(out, "{}", crate::render::text::sanitize_json(&text))?;
     } else if let Some(text) = document(&output.output, || json!(report))? {
         out.write_all(text.as_bytes())?;
     } else {
@@ -147,12 +147,12 @@ pub async fn run(args: &CheckArgs, kube: &KubeFlags, output: &OutputFlags, out: 
 }
 
 /// Checks the cluster and this machine.
-async fn report(connection: &Connection, metrics: Group, grant_for: Purpose) -> Report {
+async fn report(connection: &Connection, metrics: Group, grant_for: RbacFeature) -> Report {
     let (server, version) = server_group(connection).await;
     let mut groups = vec![server];
     let mut grant = None;
     if let Some(version) = version {
-        let (rights, missing) = rights_group(connection, version.supports_persistence(), grant_for).await;
+        let (rights, missing) = permissions_group(connection, version.supports_persistence(), grant_for).await;
         groups.push(rights);
         if !missing.is_empty() {
             let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
@@ -174,7 +174,7 @@ async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>)
             None
         }
         Ok(version) => {
-            checks.push(Check::pass("server-reachable", reached(connection)));
+            checks.push(Check::pass("server-reachable", connection_summary(connection)));
             let text = format!("server version {version}");
             checks.push(if version.supports_resize() {
                 Check::pass("server-version", text)
@@ -193,12 +193,12 @@ async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>)
     (Group { name: "cluster", checks }, version)
 }
 
-fn reached(connection: &Connection) -> String {
+fn connection_summary(connection: &Connection) -> String {
     let context = connection.context.as_ref().map(|name| format!("context {name}, ")).unwrap_or_default();
     format!("{context}server {}, namespace {}, user {}", connection.server_url, connection.namespace, connection.user)
 }
 
-fn resize_check(served: Result<bool, Failure>) -> Check {
+fn resize_check(served: Result<bool, OperationError>) -> Check {
     const ID: &str = "resize-served";
     match served {
         Ok(true) => Check::pass(ID, "the server supports pods/resize"),
@@ -277,9 +277,9 @@ fn write_table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     for group in &report.groups {
         writeln!(out, "{}\n{}", group.name, "-".repeat(group.name.len()))?;
         for check in &group.checks {
-            writeln!(out, "{} {}", check.status.mark(), clean(&check.text))?;
+            writeln!(out, "{} {}", check.status.mark(), sanitize(&check.text))?;
             if let Some(hint) = &check.hint {
-                writeln!(out, "    {} [{}]", clean(hint), check.id)?;
+                writeln!(out, "    {} [{}]", sanitize(hint), check.id)?;
             }
         }
         writeln!(out)?;
@@ -290,7 +290,7 @@ fn write_table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             "An administrator can grant the missing permissions with these manifests (`kubectl kapr check --grant`):\n"
         )?;
         for line in grant.lines() {
-            writeln!(out, "{}", clean(line))?;
+            writeln!(out, "{}", sanitize(line))?;
         }
         writeln!(out)?;
     }

@@ -2,9 +2,9 @@
 
 use super::check::{Check, Group};
 use crate::cluster::connect::Connection;
-use crate::cluster::rights::{Purpose, Right, missing_rights, rights_for};
+use crate::cluster::rights::{Permission, RbacFeature, missing_permissions, permissions_for};
 use crate::cluster::version::{namespace_exists, served_versions};
-use crate::core::objection::Objection;
+use crate::core::objection::PreflightError;
 use crate::render::preflight_error;
 
 /// Checks that the namespace exists, because cluster-wide permissions also pass for one that does not.
@@ -17,7 +17,7 @@ pub(super) async fn namespace_check(connection: &Connection) -> Option<Check> {
         Ok(None) => None,
         Ok(Some(true)) => Some(Check::pass(ID, format!("namespace {namespace} exists"))),
         Ok(Some(false)) => {
-            let error = Objection::NamespaceNotFound(namespace.clone());
+            let error = PreflightError::NamespaceNotFound(namespace.clone());
             Some(Check::fail(ID, error.to_string(), preflight_error::hints(&error).concat()))
         }
         Err(failure) => Some(Check::warn(ID, failure.to_string(), "cannot verify that the namespace exists")),
@@ -25,31 +25,31 @@ pub(super) async fn namespace_check(connection: &Connection) -> Option<Check> {
 }
 
 /// Checks the permissions of every feature. Also returns those that `grant_for` is missing.
-pub(super) async fn rights_group(
+pub(super) async fn permissions_group(
     connection: &Connection,
     persistence: bool,
-    grant_for: Purpose,
-) -> (Group, Vec<Right>) {
-    let mut purposes = vec![Purpose::Rollout, Purpose::Adopt, Purpose::Evict, Purpose::VerifyStartup];
+    grant_for: RbacFeature,
+) -> (Group, Vec<Permission>) {
+    let mut purposes = vec![RbacFeature::Rollout, RbacFeature::Adopt, RbacFeature::Evict, RbacFeature::VerifyStartup];
     if persistence {
-        purposes.push(Purpose::Persist);
+        purposes.push(RbacFeature::Persist);
     }
     let mut checks = Vec::new();
     let mut missing = Vec::new();
     let absent = absent_groups(connection).await;
     for purpose in purposes {
-        let mut rights = rights_for(purpose);
+        let mut permissions = permissions_for(purpose);
         // Permissions for an API that is not served are irrelevant.
-        rights.retain(|right| !absent.contains(&right.group));
-        match missing_rights(&connection.read, &connection.namespace, &rights).await {
+        permissions.retain(|permission| !absent.contains(&permission.group));
+        match missing_permissions(&connection.read, &connection.namespace, &permissions).await {
             Ok(denied) => {
-                checks.extend(purpose_checks(purpose, &denied, &connection.namespace));
+                checks.extend(feature_checks(purpose, &denied, &connection.namespace));
                 if purpose == grant_for {
                     missing.extend(denied);
                 }
             }
             Err(failure) => {
-                let id = format!("rights-{}", purpose_name(purpose));
+                let id = format!("rights-{}", feature_name(purpose));
                 let hint = "a missing permission will fail the first request that needs it";
                 checks.push(Check::warn(id, failure.to_string(), hint));
             }
@@ -69,30 +69,32 @@ async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
     absent
 }
 
-fn purpose_name(purpose: Purpose) -> &'static str {
+fn feature_name(purpose: RbacFeature) -> &'static str {
     match purpose {
-        Purpose::Rollout => "rollout",
-        Purpose::Analyze => "analyze",
-        Purpose::Evict => "evict",
-        Purpose::Persist => "persist",
-        Purpose::Adopt => "adopt",
-        Purpose::VerifyStartup => "verify-startup",
+        RbacFeature::Rollout => "rollout",
+        RbacFeature::Analyze => "analyze",
+        RbacFeature::Evict => "evict",
+        RbacFeature::Persist => "persist",
+        RbacFeature::Adopt => "adopt",
+        RbacFeature::VerifyStartup => "verify-startup",
     }
 }
 
 /// For rollout, one check per resource with missing permissions. For an optional feature, a single check.
-fn purpose_checks(purpose: Purpose, denied: &[Right], namespace: &str) -> Vec<Check> {
-    let name = purpose_name(purpose);
+fn feature_checks(purpose: RbacFeature, denied: &[Permission], namespace: &str) -> Vec<Check> {
+    let name = feature_name(purpose);
     let id = format!("rights-{name}");
-    let required: Vec<Right> = denied.iter().copied().filter(|right| right.required).collect();
-    if purpose == Purpose::Rollout {
+    let required: Vec<Permission> = denied.iter().copied().filter(|permission| permission.required).collect();
+    if purpose == RbacFeature::Rollout {
         let all = format!("every permission that a rollout in namespace {namespace} needs");
         let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, all)).into_iter().collect();
-        checks.extend(by_resource(denied).into_iter().map(|(text, right)| missing_check(&text, right)));
+        checks.extend(by_resource(denied).into_iter().map(|(text, permission)| missing_check(&text, permission)));
         return checks;
     }
     let hint = format!("`kubectl kapr check -n {namespace} --grant={name}` prints the RBAC manifests");
-    let named = |rights: &[Right]| by_resource(rights).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ");
+    let named = |permissions: &[Permission]| {
+        by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
+    };
     if !required.is_empty() {
         let text = format!("you may not {name} in namespace {namespace}: no permission to {}", named(&required));
         vec![Check::warn(id, text, hint)]
@@ -107,11 +109,11 @@ fn purpose_checks(purpose: Purpose, denied: &[Right], namespace: &str) -> Vec<Ch
     }
 }
 
-fn missing_check(text: &str, right: Right) -> Check {
-    let resource = right.resource_path().replace('/', "-");
+fn missing_check(text: &str, permission: Permission) -> Check {
+    let resource = permission.resource_path().replace('/', "-");
     let text = format!("no permission to {text}");
-    let hint = format!("needed to {}", right.why);
-    if right.required {
+    let hint = format!("needed to {}", permission.why);
+    if permission.required {
         Check::fail(format!("right-{resource}"), text, hint)
     } else {
         Check::warn(format!("right-{resource}-optional"), text, hint)
@@ -119,15 +121,16 @@ fn missing_check(text: &str, right: Right) -> Check {
 }
 
 /// Groups permissions by resource, as in `get, watch pods`. Also returns the first permission of each group.
-fn by_resource(rights: &[Right]) -> Vec<(String, Right)> {
-    let mut lines: Vec<(Vec<&str>, Right)> = Vec::new();
-    for right in rights {
-        let same = |other: &Right| {
-            (other.group, other.resource_path(), other.required) == (right.group, right.resource_path(), right.required)
+fn by_resource(permissions: &[Permission]) -> Vec<(String, Permission)> {
+    let mut lines: Vec<(Vec<&str>, Permission)> = Vec::new();
+    for permission in permissions {
+        let same = |other: &Permission| {
+            (other.group, other.resource_path(), other.required)
+                == (permission.group, permission.resource_path(), permission.required)
         };
         match lines.iter_mut().find(|(_, first)| same(first)) {
-            Some((verbs, _)) => verbs.push(right.verb),
-            None => lines.push((vec![right.verb], *right)),
+            Some((verbs, _)) => verbs.push(permission.verb),
+            None => lines.push((vec![permission.verb], *permission)),
         }
     }
     lines.into_iter().map(|(verbs, first)| (format!("{} {}", verbs.join(", "), first.target()), first)).collect()
@@ -138,14 +141,17 @@ mod tests {
     use super::super::check::Status;
     use super::*;
 
-    fn some(purpose: Purpose, wanted: &[&str]) -> Vec<Right> {
-        rights_for(purpose).into_iter().filter(|right| wanted.contains(&right.to_string().as_str())).collect()
+    fn some(purpose: RbacFeature, wanted: &[&str]) -> Vec<Permission> {
+        permissions_for(purpose)
+            .into_iter()
+            .filter(|permission| wanted.contains(&permission.to_string().as_str()))
+            .collect()
     }
 
     #[test]
     fn a_missing_required_permission_fails_and_an_optional_one_warns() {
-        let denied = some(Purpose::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
-        let checks = purpose_checks(Purpose::Rollout, &denied, "shop");
+        let denied = some(RbacFeature::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
+        let checks = feature_checks(RbacFeature::Rollout, &denied, "shop");
         let seen: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
         assert_eq!(
             seen,
@@ -162,20 +168,21 @@ mod tests {
 
     #[test]
     fn optional_features_only_warn() {
-        for (purpose, right) in [(Purpose::Evict, "create pods/eviction"), (Purpose::Persist, "patch deployments.apps")]
+        for (purpose, permission) in
+            [(RbacFeature::Evict, "create pods/eviction"), (RbacFeature::Persist, "patch deployments.apps")]
         {
-            let checks = purpose_checks(purpose, &some(purpose, &[right]), "shop");
+            let checks = feature_checks(purpose, &some(purpose, &[permission]), "shop");
             assert_eq!(checks.len(), 1);
             assert_eq!(checks[0].status, Status::Warn);
-            assert!(checks[0].text.contains(right), "{}", checks[0].text);
+            assert!(checks[0].text.contains(permission), "{}", checks[0].text);
         }
     }
 
     #[test]
     fn missing_graceful_eviction_permissions_suggest_a_grant() {
         let denied =
-            some(Purpose::Evict, &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"]);
-        let checks = purpose_checks(Purpose::Evict, &denied, "shop");
+            some(RbacFeature::Evict, &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"]);
+        let checks = feature_checks(RbacFeature::Evict, &denied, "shop");
         assert_eq!(
             checks[0].text,
             "you may evict in namespace shop, but with limitations: \

@@ -7,14 +7,14 @@ use std::time::Duration;
 use clap::{Args, ValueHint};
 
 use super::commit_plan::{Planner, interrupted};
-use super::commit_result::{self, Item};
+use super::commit_result::{self, CommitItem};
 use super::confirm::confirm;
 use super::export::values_paths;
-use super::history::kept;
-use super::proven::{add_defaulted_requests, leave_injected_out, proven, recheck_pods};
-use super::session::{Session, tell, warn};
+use super::history::read_workload_record;
+use super::proven::{add_defaulted_requests, drop_injected_sidecars, recheck_pods, validated_values};
+use super::session::{Session, warn, write_stderr};
 use super::signals::Signals;
-use super::status::{listed, none_recorded};
+use super::status::{list_records, none_recorded};
 use super::workload_arg::parse_all;
 use super::{formats, progress};
 use crate::core::evidence::recheck;
@@ -22,7 +22,7 @@ use crate::core::exit::Exit;
 use crate::core::journal::Record;
 use crate::core::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
-use crate::render::commit_message::Proof;
+use crate::render::commit_message::CommitEvidence;
 use crate::render::text::plural;
 use crate::repository::error::PlacementError;
 use crate::repository::git::{Git, GitError, Write};
@@ -92,7 +92,10 @@ pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
     if items.is_empty() {
-        tell(&format!("nothing to commit: {}, or none was validated\n", none_recorded(session, args.all_namespaces)));
+        write_stderr(&format!(
+            "nothing to commit: {}, or none was validated\n",
+            none_recorded(session, args.all_namespaces)
+        ));
     }
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let mut signals = Signals::listen()?;
@@ -102,7 +105,7 @@ pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let total = Some(items.len());
     let planning = plan(args, session, &git, &planner, &mut items, &mut signals);
     let some_skipped = progress::during(session.mode(), "rendering", total, planning).await?;
-    let exit = if some_skipped || some_refused { Exit::DoneExcept } else { Exit::Done };
+    let exit = if some_skipped || some_refused { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
         commit_result::print(session, &git, &items, || commit_result::diff(&git, &items))?;
         return Ok(exit);
@@ -115,7 +118,7 @@ pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let branch = git.branch().await;
     let place = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
     if !args.yes {
-        tell(&items.iter().map(Item::plan).collect::<String>());
+        write_stderr(&items.iter().map(CommitItem::plan).collect::<String>());
         let question = format!("This makes {} on {place} of {}.", plural(count, "commit"), git.root.display());
         if !prompt(question, &mut signals).await? {
             return Ok(Exit::Done);
@@ -124,7 +127,7 @@ pub async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let done = commit(session, &git, &planner, &mut items, &mut signals).await;
     commit_result::print(session, &git, &items, || commit_result::lines(&items))?;
     done?;
-    tell(&commit_result::next(&items, branch.as_deref(), git.default_branch().await.as_deref()));
+    write_stderr(&commit_result::next(&items, branch.as_deref(), git.default_branch().await.as_deref()));
     Ok(exit)
 }
 
@@ -165,16 +168,16 @@ fn slashes(path: &Path) -> String {
 }
 
 /// The selected workloads with their validated values, and whether any was skipped.
-async fn selected(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Item>, bool)> {
+async fn selected(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<CommitItem>, bool)> {
     let (mut items, mut some_refused) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
-        let record = kept(session, &workload).await?.record;
+        let record = read_workload_record(session, &workload).await?.record;
         items.push(item(args, session, &workload, &record).await?);
     }
     if !args.workloads.is_empty() {
         return Ok((items, some_refused));
     }
-    for one in listed(session, args.all_namespaces).await? {
+    for one in list_records(session, args.all_namespaces).await? {
         let made = match &one.record {
             Ok(record) if record.validated().is_some() => item(args, session, &one.workload, record).await,
             Ok(_) => continue,
@@ -189,8 +192,13 @@ async fn selected(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<It
     Ok((items, some_refused))
 }
 
-async fn item(args: &CommitArgs, session: &Session, workload: &WorkloadRef, record: &Record) -> CommandResult<Item> {
-    let (mut recommendation, run) = proven(workload, record)?;
+async fn item(
+    args: &CommitArgs,
+    session: &Session,
+    workload: &WorkloadRef,
+    record: &Record,
+) -> CommandResult<CommitItem> {
+    let (mut recommendation, run) = validated_values(workload, record)?;
     let unhealthy = match recheck_pods(session, workload, record).await {
         Err(_) if args.allow_unhealthy => Vec::new(),
         pods => pods.map_err(|error| error.hint("--allow-unhealthy commits without the health recheck"))?,
@@ -201,18 +209,18 @@ async fn item(args: &CommitArgs, session: &Session, workload: &WorkloadRef, reco
         }
         warn(&[refusal.to_string()]);
     }
-    let proof = Proof::new(workload, &run, record, &unhealthy);
-    let found = leave_injected_out(session, &mut recommendation).await?;
+    let evidence = CommitEvidence::new(workload, &run, record, &unhealthy);
+    let found = drop_injected_sidecars(session, &mut recommendation).await?;
     if let Some(found) = &found {
         // With --allow-unhealthy, the pods need not be readable.
         let added = add_defaulted_requests(session, found, &mut recommendation).await;
         added.or_else(|error| if args.allow_unhealthy { Ok(()) } else { Err(error) })?;
     }
-    let delivery = found.as_ref().and_then(|found| found.delivery);
+    let delivery = found.as_ref().and_then(|found| found.managed_by);
     let is_adopted = found.is_some_and(|found| found.new_pods_have(recommendation.containers()));
-    Ok(Item {
+    Ok(CommitItem {
         recommendation,
-        proof,
+        evidence,
         is_adopted,
         delivery,
         synced_branch: None,
@@ -232,7 +240,7 @@ async fn plan(
     session: &Session,
     git: &Git,
     planner: &Planner,
-    items: &mut Vec<Item>,
+    items: &mut Vec<CommitItem>,
     signals: &mut Signals,
 ) -> CommandResult<bool> {
     let (mut some_skipped, mut elsewhere) = (false, Vec::new());
@@ -252,13 +260,13 @@ async fn plan(
         match placement {
             Ok(placement) => {
                 if placement.changes.is_empty() {
-                    tell(&format!("{name}: git already has the validated values\n"));
+                    write_stderr(&format!("{name}: git already has the validated values\n"));
                 }
                 let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
                 let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
                 warn(&unverified.chain(shared).collect::<Vec<_>>());
                 planner.update(|repository| repository.apply(placement.files.clone()));
-                items.push(Item { placement, ..item });
+                items.push(CommitItem { placement, ..item });
             }
             Err(error) if args.workloads.is_empty() => {
                 some_skipped = true;
@@ -269,13 +277,13 @@ async fn plan(
         }
     }
     if !elsewhere.is_empty() {
-        tell(&format!("no tracked file produces {}\n", elsewhere.join(", ")));
+        write_stderr(&format!("no tracked file produces {}\n", elsewhere.join(", ")));
     }
     Ok(some_skipped)
 }
 
 /// Adds the values to a refusal, so that the user can enter them by hand.
-fn refusal(error: PlacementError, item: &Item) -> CommandError {
+fn refusal(error: PlacementError, item: &CommitItem) -> CommandError {
     let values = item.recommendation.containers().iter().map(|(name, values)| format!("{name}: {values}"));
     CommandError::from(error).hint(format!("the validated values are {}", values.collect::<Vec<_>>().join("; ")))
 }
@@ -285,8 +293,8 @@ async fn reject_dirty(git: &Git, files: impl Iterator<Item = &String>) -> Comman
     let files = files.map(String::as_str).collect::<BTreeSet<_>>();
     let dirty = if files.is_empty() { Vec::new() } else { git.dirty(&files).await? };
     let Some(first) = dirty.first() else { return Ok(()) };
-    let sentence = format!("{} has uncommitted changes", dirty.join(", "));
-    Err(CommandError::refused(sentence).hint(format!("commit or stash them first: git stash push -- {first}")))
+    let message = format!("{} has uncommitted changes", dirty.join(", "));
+    Err(CommandError::refused(message).hint(format!("commit or stash them first: git stash push -- {first}")))
 }
 
 /// Commits each workload in turn, and stops at the first failure.
@@ -294,7 +302,7 @@ async fn commit(
     session: &Session,
     git: &Git,
     planner: &Planner,
-    items: &mut [Item],
+    items: &mut [CommitItem],
     signals: &mut Signals,
 ) -> CommandResult<()> {
     planner.update(Repository::reset);
@@ -302,7 +310,7 @@ async fn commit(
     for item in items.iter_mut().filter(|item| !item.placement.changes.is_empty()) {
         let name = named(&item.recommendation.workload);
         let failed = move |error: CommandError| {
-            let exit = if commits == 0 { error.exit } else { Exit::DoneExcept };
+            let exit = if commits == 0 { error.exit } else { Exit::PartiallyDone };
             CommandError { exit, ..error }.hint(format!("the files of {name} are unchanged"))
         };
         // A hook may have reformatted a file in an earlier commit.
@@ -313,9 +321,9 @@ async fn commit(
         if placement.files.is_empty() {
             continue;
         }
-        let changes = placement.changes.iter().map(|change| format!("{}: {}", change.container, change.words()));
+        let changes = placement.changes.iter().map(|change| format!("{}: {}", change.container, change.describe()));
         let context = session.connection.context.as_deref();
-        let message = item.proof.message(&changes.collect::<Vec<_>>(), context, placement.unverified.as_deref());
+        let message = item.evidence.message(&changes.collect::<Vec<_>>(), context, placement.unverified.as_deref());
         let (done, signal) = write(git, placement, &message, signals).await;
         commits += usize::from(done.is_ok());
         if let Some(signal) = signal {

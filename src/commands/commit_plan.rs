@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
 
-use super::commit_result::Item;
+use super::commit_result::CommitItem;
 use super::session::Session;
 use super::signals::Signals;
 use crate::cluster::owners;
@@ -26,7 +26,7 @@ pub(super) struct Planner {
 }
 
 pub(super) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
-    CommandError::say(if signal == 2 { Exit::Interrupted } else { Exit::Terminated }, message)
+    CommandError::from_message(if signal == 2 { Exit::Interrupted } else { Exit::Terminated }, message)
 }
 
 /// Runs blocking work. A signal stops the renderer and waits for the work, so that the scratch directory is removed.
@@ -72,7 +72,7 @@ impl Planner {
     pub async fn place(
         &self,
         session: &Session,
-        item: &mut Item,
+        item: &mut CommitItem,
         signals: &mut Signals,
     ) -> CommandResult<Result<Placement, PlacementError>> {
         let live = tokio::select! {

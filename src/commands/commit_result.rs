@@ -9,22 +9,22 @@ use similar::TextDiff;
 
 use super::document::document;
 use super::session::{Session, print as print_text};
-use crate::core::persist::Delivery;
+use crate::core::persist::ManagedBy;
 use crate::core::recommendation::Recommendation;
 use crate::core::workload::WorkloadKind;
 use crate::error::CommandResult;
-use crate::render::commit_message::Proof;
-use crate::render::text::clean;
+use crate::render::commit_message::CommitEvidence;
+use crate::render::text::sanitize;
 use crate::repository::Placement;
 use crate::repository::git::Git;
 
 /// A workload to commit.
-pub(super) struct Item {
+pub(super) struct CommitItem {
     pub recommendation: Recommendation,
-    pub proof: Proof,
+    pub evidence: CommitEvidence,
     /// The live template already has the values, so deploying them replaces no pod.
     pub is_adopted: bool,
-    pub delivery: Option<Delivery>,
+    pub delivery: Option<ManagedBy>,
     /// The branch that Argo CD or Flux syncs from, if known.
     pub synced_branch: Option<String>,
     pub placement: Placement,
@@ -32,17 +32,17 @@ pub(super) struct Item {
     pub commit: Option<String>,
 }
 
-impl Item {
+impl CommitItem {
     /// The files and changes; empty if git already has the values.
     pub fn plan(&self) -> String {
         let workload = &self.recommendation.workload;
         let mut text = String::new();
         if !self.placement.changes.is_empty() {
-            let files = self.placement.files.keys().map(|file| clean(file)).collect::<Vec<_>>().join(", ");
+            let files = self.placement.files.keys().map(|file| sanitize(file)).collect::<Vec<_>>().join(", ");
             let _ = writeln!(text, "{workload} in {}, {files}", workload.namespace);
         }
         for change in &self.placement.changes {
-            let _ = writeln!(text, "  {}: {}", change.container, change.words());
+            let _ = writeln!(text, "  {}: {}", change.container, change.describe());
         }
         text
     }
@@ -56,8 +56,8 @@ impl Item {
         });
         json!({
             "workload": self.recommendation.workload,
-            "run": self.proof.run,
-            "revision": self.proof.revision,
+            "run": self.evidence.run,
+            "revision": self.evidence.revision,
             "changes": changes.collect::<Vec<_>>(),
             "files": self.placement.files.keys().collect::<Vec<_>>(),
             "verified": self.placement.unverified.is_none(),
@@ -68,9 +68,14 @@ impl Item {
 }
 
 /// Prints the result in the requested format; `text` is the default format.
-pub(super) fn print(session: &Session, git: &Git, items: &[Item], text: impl FnOnce() -> String) -> CommandResult<()> {
+pub(super) fn print(
+    session: &Session,
+    git: &Git,
+    items: &[CommitItem],
+    text: impl FnOnce() -> String,
+) -> CommandResult<()> {
     let value = || {
-        let items = items.iter().map(Item::json).collect::<Vec<_>>();
+        let items = items.iter().map(CommitItem::json).collect::<Vec<_>>();
         json!({"kind": "CommitList", "repository": git.root, "items": items})
     };
     let text = document(&session.output.output, value)?.unwrap_or_else(text);
@@ -78,14 +83,15 @@ pub(super) fn print(session: &Session, git: &Git, items: &[Item], text: impl FnO
 }
 
 /// One line per commit, like `git log --oneline`.
-pub(super) fn lines(items: &[Item]) -> String {
-    let line =
-        |item: &Item| item.commit.as_ref().map(|id| format!("{} {}\n", &id[..id.len().min(10)], item.proof.subject()));
+pub(super) fn lines(items: &[CommitItem]) -> String {
+    let line = |item: &CommitItem| {
+        item.commit.as_ref().map(|id| format!("{} {}\n", &id[..id.len().min(10)], item.evidence.subject()))
+    };
     items.iter().filter_map(line).collect()
 }
 
 /// All planned changes, as input for `git apply`.
-pub(super) fn diff(git: &Git, items: &[Item]) -> String {
+pub(super) fn diff(git: &Git, items: &[CommitItem]) -> String {
     // Later edits of a file include the earlier ones.
     let files = items.iter().flat_map(|item| &item.placement.files).collect::<BTreeMap<_, _>>();
     let mut out = String::new();
@@ -97,13 +103,13 @@ pub(super) fn diff(git: &Git, items: &[Item]) -> String {
         let _ = write!(out, "{}", diff.unified_diff().header(&old, &format!("b/{file}")));
     }
     if std::io::stdout().is_terminal() {
-        return out.split('\n').map(clean).collect::<Vec<_>>().join("\n");
+        return out.split('\n').map(sanitize).collect::<Vec<_>>().join("\n");
     }
     out
 }
 
 /// The commands that deploy the commits without a restart. Whatever triggers a sync must run while `adopt` holds the workloads.
-pub(super) fn next(items: &[Item], branch: Option<&str>, default_branch: Option<&str>) -> String {
+pub(super) fn next(items: &[CommitItem], branch: Option<&str>, default_branch: Option<&str>) -> String {
     let committed = items.iter().filter(|item| item.commit.is_some()).collect::<Vec<_>>();
     let is_deployed = |branch: &str| match committed.iter().find_map(|item| item.synced_branch.as_deref()) {
         Some(synced) if synced == branch => true,
@@ -116,7 +122,7 @@ pub(super) fn next(items: &[Item], branch: Option<&str>, default_branch: Option<
         (_, Some(_)) => "MERGE-COMMAND",
     };
     let mut lines = deploy_commands(&committed, trigger);
-    if let Some(branch) = topic_branch.map(clean) {
+    if let Some(branch) = topic_branch.map(sanitize) {
         lines.splice(
             0..0,
             [format!("git push -u origin {branch}"), "open a pull request; once it is approved:".to_owned()],
@@ -130,12 +136,12 @@ pub(super) fn next(items: &[Item], branch: Option<&str>, default_branch: Option<
 }
 
 /// `trigger`: the command that updates the deployed branch.
-fn deploy_commands(items: &[&Item], trigger: &str) -> Vec<String> {
-    let is_synced = |delivery| matches!(delivery, Some(Delivery::ArgoCd | Delivery::Flux));
+fn deploy_commands(items: &[&CommitItem], trigger: &str) -> Vec<String> {
+    let is_synced = |delivery| matches!(delivery, Some(ManagedBy::ArgoCd | ManagedBy::Flux));
     let mut waiting = BTreeMap::<(bool, &str, &str), Vec<String>>::new();
     for item in items.iter().filter(|item| !item.is_adopted) {
         let workload = &item.recommendation.workload;
-        let deploy = item.delivery.map_or("kubectl apply -f FILE", Delivery::command);
+        let deploy = item.delivery.map_or("kubectl apply -f FILE", ManagedBy::command);
         let deploy = if is_synced(item.delivery) { trigger } else { deploy };
         if matches!(workload.kind, WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::DaemonSet) {
             let group = (!is_synced(item.delivery), workload.namespace.as_str(), deploy);

@@ -9,12 +9,12 @@ use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::confirm::expect_named;
+use super::confirm::expect_confirmed_holder;
 use super::screen::Screen;
 use super::session::{ServerClock, Session};
 use super::signals;
 use crate::cluster::KubeLifecycle;
-use crate::core::consent::Agreed;
+use crate::core::consent::ConsentDecision;
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::revision::Revision;
@@ -23,47 +23,47 @@ use crate::core::rollout::observation::Command;
 use crate::core::rollout::outcome::RunResult;
 use crate::core::status::command;
 use crate::core::workload::{WorkloadRef, WorkloadView};
-use crate::engine::evict::Leavers;
-use crate::engine::{Door, Intention, Operator, Traffic};
+use crate::engine::evict::EvictionTasks;
+use crate::engine::{DeployGate, InFlightByNode, RunRequest, Runner};
 use crate::error::CommandResult;
 use crate::metrics::Metrics;
 use crate::render::{evict, reporter};
-use crate::store::Stored;
+use crate::store::StoredRecord;
 
 /// Returns the first entries to record, or refuses, given the record as read under the lease.
 pub type Decide<'a> = Box<dyn Fn(&Record) -> CommandResult<Vec<Entry>> + Send + Sync + 'a>;
 
 /// A run to execute.
-pub struct Task<'a> {
+pub struct RunTask<'a> {
     pub workload: WorkloadView,
     /// When `workload` was read; `None` forces a new read.
     pub read_at: Option<Instant>,
     /// The record as preflight read it.
-    pub known: Option<Stored>,
+    pub record: Option<StoredRecord>,
     /// The user's answer to the prompt.
-    pub agreed: Agreed,
+    pub confirmation: ConsentDecision,
     pub revision: Revision,
     pub decide: Decide<'a>,
     /// The first input of the state machine: roll back or abort.
     pub command: Option<Command>,
     pub timeout: Option<Duration>,
     pub metrics: Option<Box<dyn Metrics>>,
-    pub beside: Option<Beside<'a>>,
+    pub background: Option<BackgroundTask<'a>>,
 }
 
 /// A background task that is cancelled when the run ends.
-pub type Beside<'a> = Box<dyn FnOnce(Running) -> BoxFuture<'a, ()> + Send + 'a>;
+pub type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> BoxFuture<'a, ()> + Send + 'a>;
 
 /// A background task's handle to its run.
-pub struct Running {
+pub struct RunHandle {
     commands: mpsc::UnboundedSender<Command>,
     screen: Screen,
 }
 
-impl Running {
+impl RunHandle {
     /// Adds a notice to the run's output.
     pub fn notice(&self, message: String) {
-        self.screen.tell(&Event::Notice { level: Level::Info, message });
+        self.screen.report_now(&Event::Notice { level: Level::Info, message });
     }
 
     /// Does nothing if the run has ended.
@@ -73,36 +73,42 @@ impl Running {
 }
 
 /// The parts of a run's environment that differ between a single run, a fleet and `adopt`.
-pub struct Stage<'a> {
+pub struct RunEnvironment<'a> {
     pub screen: Screen,
-    pub door: &'a Door,
+    pub deploy_gate: &'a DeployGate,
     /// Resizes in flight across all runs of this process.
-    pub traffic: Option<&'a Traffic>,
+    pub in_flight: Option<&'a InFlightByNode>,
     /// A signal shared by all runs of this process. Without it, the run installs its own handler.
     pub stop: Option<watch::Receiver<Option<i32>>>,
 }
 
 /// Executes a single run and returns its exit code.
-pub async fn conduct(session: &Session, task: Task<'_>) -> CommandResult {
-    let (screen, door) = (session.screen(reporter), Door::default());
-    let result = conduct_on(session, task, Stage { screen, door: &door, traffic: None, stop: None }).await?;
+pub async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult {
+    let (screen, gate) = (session.screen(reporter), DeployGate::default());
+    let result =
+        execute_run_in(session, task, RunEnvironment { screen, deploy_gate: &gate, in_flight: None, stop: None })
+            .await?;
     Ok(exit_of(result.exit_code))
 }
 
-pub async fn conduct_on(session: &Session, task: Task<'_>, stage: Stage<'_>) -> CommandResult<RunResult> {
-    let Stage { screen, door, traffic, stop } = stage;
+pub async fn execute_run_in(
+    session: &Session,
+    task: RunTask<'_>,
+    stage: RunEnvironment<'_>,
+) -> CommandResult<RunResult> {
+    let RunEnvironment { screen, deploy_gate, in_flight, stop } = stage;
     let (send, commands) = mpsc::unbounded_channel();
-    let running = Running { commands: send.clone(), screen: screen.clone() };
+    let running = RunHandle { commands: send.clone(), screen: screen.clone() };
     let reference = task.workload.reference.clone();
     let signals = match stop {
-        None => tokio::spawn(forward(send, screen.clone(), reference.clone())),
-        Some(stop) => tokio::spawn(pass_on(send, stop)),
+        None => tokio::spawn(forward_signals(send, screen.clone(), reference.clone())),
+        Some(stop) => tokio::spawn(forward_shared_signal(send, stop)),
     };
-    let leavers = leavers(session, &screen, &reference.namespace);
-    let operator = Operator {
-        door,
-        traffic,
-        evicts: Some(&leavers),
+    let evictions = eviction_tasks(session, &screen, &reference.namespace);
+    let operator = Runner {
+        deploy_gate,
+        in_flight,
+        evictor: Some(&evictions),
         cluster: &session.cluster,
         store: &session.store,
         clock: &session.clock,
@@ -111,25 +117,25 @@ pub async fn conduct_on(session: &Session, task: Task<'_>, stage: Stage<'_>) -> 
         server_minor: session.version.minor,
         context: session.connection.context.clone(),
     };
-    let takes_over = matches!(task.agreed, Agreed::TakeOver(_));
-    let intention = Intention {
+    let takes_over = matches!(task.confirmation, ConsentDecision::TakeOver(_));
+    let intention = RunRequest {
         workload: task.workload,
         read_at: task.read_at,
-        known: task.known,
+        cached_record: task.record,
         decide: Box::new(move |record, rival| {
-            expect_named(&task.agreed, rival, &reference)?;
+            expect_confirmed_holder(&task.confirmation, rival, &reference)?;
             (task.decide)(record)
         }),
-        first: task.command,
+        initial_command: task.command,
         commands,
         deadline: task.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
         supersede: takes_over.then_some(task.revision),
     };
     let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
     // Boxed because it is the largest future of the program.
-    let operating = Box::pin(operator.operate(intention, &mut events));
+    let operating = Box::pin(operator.run(intention, &mut events));
     let beside = async {
-        if let Some(beside) = task.beside {
+        if let Some(beside) = task.background {
             beside(running).await;
         }
         std::future::pending::<Infallible>().await
@@ -140,7 +146,7 @@ pub async fn conduct_on(session: &Session, task: Task<'_>, stage: Stage<'_>) -> 
             outcome = operating => outcome,
             never = beside => match never {},
         };
-        leavers.finish().await;
+        evictions.finish().await;
         outcome
     });
     let outcome = outcome.await;
@@ -155,7 +161,7 @@ pub fn exit_of(code: u8) -> Exit {
     Exit::ALL.into_iter().find(|exit| exit.code() == code).unwrap_or(Exit::Unexpected)
 }
 
-async fn pass_on(run: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<Option<i32>>) {
+async fn forward_shared_signal(run: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<Option<i32>>) {
     if let Ok(Some(signal)) = stop.wait_for(Option::is_some).await.map(|signal| *signal) {
         let _ = run.send(Command::Interrupt { signal });
     }
@@ -163,7 +169,7 @@ async fn pass_on(run: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<
 
 /// Stops the run gracefully at the first signal, and exits at the second. That is safe because the record and the lease
 /// are in the cluster.
-async fn forward(run: mpsc::UnboundedSender<Command>, screen: Screen, workload: WorkloadRef) {
+async fn forward_signals(run: mpsc::UnboundedSender<Command>, screen: Screen, workload: WorkloadRef) {
     let message = "stopping after the requests in flight; a second signal stops at once";
     let notice = Event::Notice { level: Level::Info, message: message.to_owned() };
     let stop = move |signal| drop(run.send(Command::Interrupt { signal }));
@@ -173,14 +179,14 @@ async fn forward(run: mpsc::UnboundedSender<Command>, screen: Screen, workload: 
 }
 
 /// Evicts pods that cannot be resized in place, in the background, and reports blockers in the run's output.
-fn leavers(session: &Session, screen: &Screen, namespace: &str) -> Leavers<KubeLifecycle> {
+fn eviction_tasks(session: &Session, screen: &Screen, namespace: &str) -> EvictionTasks<KubeLifecycle> {
     let screen = screen.clone();
-    Leavers {
+    EvictionTasks {
         lifecycle: KubeLifecycle::new(&session.connection, &session.field_manager),
         clock: Arc::new(ServerClock(session.connection.clone())),
         namespace: namespace.to_owned(),
         operator: session.holder.operator.clone(),
-        tell: Arc::new(move |at, event| {
+        on_event: Arc::new(move |at, event| {
             if let Some(message) = evict::notice(event) {
                 screen.event(at, &Event::Notice { level: Level::Info, message });
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::analysis_flags::PrometheusFlags;
-use super::conduct::Task;
+use super::conduct::RunTask;
 use super::credentials::CredentialGuard;
 use super::flags::{KubeFlags, OutputFlags};
 use super::fleet::{self, FleetArgs};
@@ -14,16 +14,16 @@ use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::wanted_args::SourceArgs;
 use super::workload_arg::{parse, parse_all};
-use crate::core::before::LackOf;
-use crate::core::consent::{Agreed, Consent};
+use crate::core::before::PermissionPurpose;
+use crate::core::consent::{ConsentDecision, ConsentFlags};
 use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
 use crate::core::journal::Run;
 use crate::core::workload::{WorkloadRef, WorkloadView};
-use crate::engine::before::rights_to_run;
+use crate::engine::before::run_permissions;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::control;
-use crate::store::Subject;
+use crate::store::RecordOwner;
 
 /// Resume an interrupted run
 ///
@@ -89,7 +89,7 @@ impl ControlArgs {
     /// Whether the arguments can select more than one workload.
     fn is_fleet(&self) -> bool {
         let is_one = matches!(&self.workload[..], [_] | [_, _]) && parse(&self.workload, "default").is_ok();
-        self.fleet.is_asked() || !self.filename.is_empty() || !is_one && self.workload.len() > 1
+        self.fleet.is_set() || !self.filename.is_empty() || !is_one && self.workload.len() > 1
     }
 
     async fn resolve(&self, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
@@ -106,7 +106,7 @@ impl ControlArgs {
             checked: true,
             ..SourceArgs::default()
         };
-        let loaded = source.read(&session.here(), None).await?;
+        let loaded = source.read(&session.load_context(), None).await?;
         Ok(loaded.into_iter().map(|one| one.recommendation.workload).collect())
     }
 }
@@ -150,8 +150,8 @@ impl<'a> ControlRequest<'a> {
         }
     }
 
-    pub const fn consent(self) -> Consent {
-        Consent { yes: self.args.yes, supersede: self.args.supersede }
+    pub const fn consent(self) -> ConsentFlags {
+        ConsentFlags { yes: self.args.yes, supersede: self.args.supersede }
     }
 
     /// Finds the run and checks it. The inner error says why there is nothing to do.
@@ -162,7 +162,7 @@ impl<'a> ControlRequest<'a> {
         warn: Warn<'_>,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
         let refusal = |error: ControlError| refusal(&error, self.action, &workload.reference);
-        let record = session.store.glance(&Subject::of(workload)).await?.record;
+        let record = session.store.get_cached(&RecordOwner::of(workload)).await?.record;
         let (run, intent) = match self.action.select(&record, self.skip_analysis) {
             Err(error) if error.is_noop() => return Ok(Err(refusal(error))),
             selected => selected.map_err(refusal)?,
@@ -172,16 +172,16 @@ impl<'a> ControlRequest<'a> {
             let mut analysis = run.started.policy.analysis.clone();
             let named = self.prometheus.and_then(PrometheusFlags::source);
             if let Some(named) = &named {
-                analysis.prometheus = analysis.prometheus.resumed(named);
+                analysis.prometheus = analysis.prometheus.merged_for_resume(named);
             }
             let guard = CredentialGuard { session, named: named.as_ref(), yes: self.args.yes, warn };
             metrics = guard.metrics(&analysis, &workload.reference)?;
         }
         let mut warnings = Vec::new();
         if self.action == ControlAction::RollBack {
-            let capacity = session.before().ask_back(workload, run).await?;
+            let capacity = session.preflight().check_rollback(workload, run).await?;
             check_preemption(&capacity, run, self.allow_preemption).map_err(refusal)?;
-            warnings.extend(capacity.leave.into_iter().chain(capacity.too_full));
+            warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
             warnings.extend(run.adoption.as_ref().map(|_| control::template_note(workload)));
         }
         Ok(Ok(SelectedRun { run: run.clone(), intent, metrics, warnings }))
@@ -209,11 +209,11 @@ impl<'a> ControlRequest<'a> {
             session.connection.context.as_deref().unwrap_or("none"),
             control::effect(action, &run),
         );
-        let task = Task {
+        let task = RunTask {
             workload,
             read_at: None,
-            known: None,
-            agreed: Agreed::No,
+            record: None,
+            confirmation: ConsentDecision::No,
             revision: run.started.revision,
             command: action.command(&by),
             decide: Box::new(move |record| {
@@ -221,7 +221,7 @@ impl<'a> ControlRequest<'a> {
             }),
             timeout: self.args.timeout,
             metrics,
-            beside: None,
+            background: None,
         };
         Ok(Preflight::Ready(Box::new(Prepared { task, prompt, warnings })))
     }
@@ -229,7 +229,7 @@ impl<'a> ControlRequest<'a> {
 
 /// Reports all missing permissions at once, instead of failing on the first forbidden request.
 pub async fn require_permissions(session: &Session, workload: &WorkloadRef) -> CommandResult<()> {
-    Ok(session.before().expect(&workload.namespace, &rights_to_run(), LackOf::Work).await?)
+    Ok(session.preflight().require_permissions(&workload.namespace, &run_permissions(), PermissionPurpose::Run).await?)
 }
 
 fn refusal(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> CommandError {

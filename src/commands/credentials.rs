@@ -28,8 +28,8 @@ pub struct CredentialGuard<'a> {
 impl CredentialGuard<'_> {
     /// The Prometheus client for the analysis of a run, if it needs one.
     pub fn metrics(self, analysis: &AnalysisPolicy, workload: &WorkloadRef) -> CommandResult<Option<Box<dyn Metrics>>> {
-        (self.warn)(analysis.prometheus.warning().as_slice());
-        let metrics = self.session.before().metrics(analysis, &workload.namespace);
+        (self.warn)(analysis.prometheus.inline_secret_warning().as_slice());
+        let metrics = self.session.preflight().metrics(analysis, &workload.namespace);
         let metrics = metrics.map_err(|error| CommandError::refused(error.to_string()))?;
         if metrics.is_some() {
             self.authorize(&analysis.prometheus, &format!("the record of {workload}"))?;

@@ -13,16 +13,16 @@ use super::demo_scenarios::{BATCH, Scenario, Script, WEB};
 use super::flags::{KubeFlags, OutputFlags};
 use super::policy_flags::PolicyFlags;
 use super::rollout::{self, RolloutArgs};
-use super::session::{Session, say};
+use super::session::{Session, write_stderr_wrapped};
 use super::signals;
 use super::status::{self, StatusArgs};
-use super::wanted_args::{SourceArgs, WantedArgs};
+use super::wanted_args::{RecommendationArgs, SourceArgs};
 use super::workload_arg::OptionalWorkloadArg;
 use crate::cluster::FIELD_MANAGER;
 use crate::core::exit::Exit;
 use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
-use crate::sandbox::{Behaviour, Sandbox, SandboxConfig, Served};
+use crate::sandbox::{Behaviour, Sandbox, SandboxConfig, SandboxServer};
 
 /// Watch a rollout on an embedded cluster; no cluster or network required
 ///
@@ -41,16 +41,16 @@ const MIN_READY: Duration = Duration::from_secs(2);
 const STEPS: &str = "10%,25%,100%";
 const LOOKBACK: Duration = Duration::from_secs(12);
 const COLLECTION_LAG: Duration = Duration::from_secs(2);
-const SCRAPES: Duration = Duration::from_secs(1);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
-    tokio::spawn(signals::end_with_the_cluster());
+    tokio::spawn(signals::exit_demo_on_signal());
     if args.scenario == Scenario::Fleet {
         return demo_fleet::run(output).await;
     }
     let Some(script) = args.scenario.script() else { return demo_evict::run(output).await };
-    let stage = Stage::build(&script, args.scenario).await?;
-    say(&format!(
+    let stage = DemoCluster::build(&script, args.scenario).await?;
+    write_stderr_wrapped(&format!(
         "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
         script.intro,
         script.values,
@@ -69,7 +69,7 @@ pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     }
     let clusters = super::pipeline::Clusters::single(stage.session(output).await?);
     if args.scenario == Scenario::Deferred {
-        tokio::spawn(make_room(stage.sandbox.clone()));
+        tokio::spawn(free_capacity(stage.sandbox.clone()));
     }
     if args.scenario == Scenario::NoData {
         tokio::spawn(stop_scraping(stage.sandbox.clone()));
@@ -84,14 +84,14 @@ pub async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     if args.scenario == Scenario::Adopt && exit == Exit::Done {
         stage.apply_again(&before).await?;
     }
-    ended("rollout", script.epilogue, exit, script.expected)
+    finish_demo("rollout", script.epilogue, exit, script.expected)
 }
 
 /// Prints the epilogue and checks the exit code against the expected one.
-pub(super) fn ended(what: &str, epilogue: &str, exit: Exit, expected: Exit) -> CommandResult {
+pub(super) fn finish_demo(what: &str, epilogue: &str, exit: Exit, expected: Exit) -> CommandResult {
     let scenarios = Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let scenarios = scenarios.map(|value| value.get_name().to_owned()).collect::<Vec<_>>().join(", ");
-    say(&format!(
+    write_stderr_wrapped(&format!(
         "\n{epilogue}\nThe exit code of `{what}` was {}. The embedded cluster has shut down. Try the commands above on your own cluster, or on \
          `kubectl kapr sandbox`. Other scenarios (--scenario NAME):\n{scenarios}.\n",
         exit.code()
@@ -99,11 +99,11 @@ pub(super) fn ended(what: &str, epilogue: &str, exit: Exit, expected: Exit) -> C
     if exit == expected {
         return Ok(Exit::Done);
     }
-    let sentence = format!("the {what} exited with {}, expected {}", exit.code(), expected.code());
-    Err(CommandError::say(Exit::Unexpected, sentence))
+    let message = format!("the {what} exited with {}, expected {}", exit.code(), expected.code());
+    Err(CommandError::from_message(Exit::Unexpected, message))
 }
 
-fn rollout_args(script: &Script, scenario: Scenario, stage: &Stage) -> RolloutArgs {
+fn rollout_args(script: &Script, scenario: Scenario, stage: &DemoCluster) -> RolloutArgs {
     let policy = PolicyFlags {
         steps: STEPS.parse().ok(),
         pause: Some(PAUSE),
@@ -118,12 +118,12 @@ fn rollout_args(script: &Script, scenario: Scenario, stage: &Stage) -> RolloutAr
         set: vec![script.values.to_owned()],
         ..SourceArgs::default()
     };
-    let wanted = WantedArgs { source, policy };
+    let wanted = RecommendationArgs { source, policy };
     RolloutArgs { wanted, yes: true, reason: Some("demo".to_owned()), ..RolloutArgs::default() }
 }
 
 /// Short analysis windows. The embedded Prometheus scrapes every second, and its counters lag by one second.
-fn analysis(stage: &Stage) -> AnalysisFlags {
+fn analysis(stage: &DemoCluster) -> AnalysisFlags {
     AnalysisFlags {
         analyze: "cpu-throttling".parse().ok().map(|evaluator| vec![evaluator]),
         lookback: Some(LOOKBACK),
@@ -138,14 +138,14 @@ fn analysis(stage: &Stage) -> AnalysisFlags {
 }
 
 /// The embedded cluster of a demo, served on a loopback port.
-pub(super) struct Stage {
+pub(super) struct DemoCluster {
     pub(super) sandbox: Sandbox,
     /// The HTTP server, stopped on drop.
-    served: Served,
+    served: SandboxServer,
     folder: PathBuf,
 }
 
-impl Stage {
+impl DemoCluster {
     async fn build(script: &Script, scenario: Scenario) -> CommandResult<Self> {
         let behaviour = Behaviour {
             start_delay: Duration::from_millis(200),
@@ -163,9 +163,9 @@ impl Stage {
 
     /// Starts a cluster and waits until the app `web` has `pods` ready pods.
     pub(super) async fn open(config: SandboxConfig, manifest: &str, pods: usize, what: &str) -> CommandResult<Self> {
-        let failed = |what: &str| CommandError::say(Exit::Unexpected, format!("the embedded cluster {what}"));
+        let failed = |what: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
         let sandbox = Sandbox::start(config).await;
-        sandbox.prometheus(|prometheus| prometheus.interval = SCRAPES);
+        sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
         sandbox.apply_yaml(manifest).await.map_err(|error| failed(&format!("refused its manifest: {error:?}")))?;
         let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == pods).await;
         ready.map_err(|_| failed("did not get its pods ready"))?;
@@ -173,7 +173,7 @@ impl Stage {
         let folder = std::env::temp_dir().join(format!("kapr-demo-{}", std::process::id()));
         std::fs::create_dir_all(&folder)?;
         served.write_kubeconfig(&folder.join("kubeconfig"))?;
-        say(&format!(
+        write_stderr_wrapped(&format!(
             "An embedded cluster is up at http://{}, with {pods} pods of {what} in namespace shop.\n",
             served.address()
         ));
@@ -187,7 +187,10 @@ impl Stage {
     /// Waits for one lookback window of samples, which the analysis needs as its baseline.
     async fn gather_metrics(&self) {
         let wait = LOOKBACK + COLLECTION_LAG;
-        say(&format!("The embedded Prometheus collects pod metrics for {}s first.\n\n", wait.as_secs()));
+        write_stderr_wrapped(&format!(
+            "The embedded Prometheus collects pod metrics for {}s first.\n\n",
+            wait.as_secs()
+        ));
         tokio::time::sleep(wait).await;
     }
 
@@ -200,14 +203,18 @@ impl Stage {
 
     /// Applies a manifest with the adopted value, and checks that no pod is replaced.
     async fn apply_again(&self, before: &BTreeSet<String>) -> CommandResult<()> {
-        say("\nNow the manifest is updated with the new value and applied:\n\n    \
-             kubectl apply -f web.yaml\n\n");
+        write_stderr_wrapped(
+            "\nNow the manifest is updated with the new value and applied:\n\n    \
+             kubectl apply -f web.yaml\n\n",
+        );
         self.patch(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
         tokio::time::sleep(PAUSE).await;
         if self.pods() != *before {
-            return Err(CommandError::say(Exit::Unexpected, "the embedded cluster has replaced pods"));
+            return Err(CommandError::from_message(Exit::Unexpected, "the embedded cluster has replaced pods"));
         }
-        say("Nothing rolls out: these are still the 11 pods from the beginning, and none was restarted.\n");
+        write_stderr_wrapped(
+            "Nothing rolls out: these are still the 11 pods from the beginning, and none was restarted.\n",
+        );
         Ok(())
     }
 
@@ -217,23 +224,27 @@ impl Stage {
         let body = format!(r#"{{"spec":{{"template":{{"spec":{{"containers":[{container}]}}}}}}}}"#);
         let applied = self.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", body.into()).await;
         let failed = |error| format!("the embedded cluster refused the manifest: {error:?}");
-        applied.map_err(|error| CommandError::say(Exit::Unexpected, failed(error)))?;
+        applied.map_err(|error| CommandError::from_message(Exit::Unexpected, failed(error)))?;
         Ok(())
     }
 
     /// Deploys a new image with the old CPU request, as a manifest from Git would.
     async fn deploy(&self) -> CommandResult<()> {
-        say("\nNow version 2 is deployed. Its manifest still requests 100m:\n\n    \
-             kubectl apply -f web.yaml\n\n");
+        write_stderr_wrapped(
+            "\nNow version 2 is deployed. Its manifest still requests 100m:\n\n    \
+             kubectl apply -f web.yaml\n\n",
+        );
         self.patch(r#"{"name":"app","image":"example.com/web:2","resources":{"requests":{"cpu":"100m"}}}"#).await?;
-        let failed = |what: &str| CommandError::say(Exit::Unexpected, format!("the embedded cluster {what}"));
+        let failed = |what: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
         let rolled = self.sandbox.wait_until(Duration::from_mins(1), |view| {
             let pods = view.list("pods", "shop");
             let new = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == "example.com/web:2").count();
             new == 11 && pods.len() == 11 && view.ready_pods("shop", "web") == 11
         });
         rolled.await.map_err(|_| failed("did not finish the deploy"))?;
-        say("Its 11 pods have been replaced, as with any deploy. They were created with these values:\n\n");
+        write_stderr_wrapped(
+            "Its 11 pods have been replaced, as with any deploy. They were created with these values:\n\n",
+        );
         Ok(())
     }
 
@@ -250,7 +261,7 @@ impl Stage {
     }
 }
 
-impl Drop for Stage {
+impl Drop for DemoCluster {
     fn drop(&mut self) {
         // Best effort: a leftover temporary directory is harmless.
         let _ = std::fs::remove_dir_all(&self.folder);
@@ -268,7 +279,7 @@ async fn stop_scraping(sandbox: Sandbox) {
 }
 
 /// Scales down the other workload after a resize has been deferred for a few seconds.
-async fn make_room(sandbox: Sandbox) {
+async fn free_capacity(sandbox: Sandbox) {
     let deferred = sandbox.wait_until(Duration::from_mins(2), |view| {
         view.list("pods", "shop").iter().any(|pod| pod["status"]["conditions"].to_string().contains("Deferred"))
     });

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::demo::{Stage, ended};
+use super::demo::{DemoCluster, finish_demo};
 use super::evict::{self, EvictArgs, ModeFlag};
 use super::flags::OutputFlags;
-use super::session::{Session, say};
+use super::session::{Session, write_stderr_wrapped};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::assignments::KubeAssignments;
-use crate::core::eviction::duty::Ending;
+use crate::core::eviction::duty::HookOutcome;
 use crate::core::exit::Exit;
-use crate::engine::respond::{Closing, Responder};
+use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::CommandResult;
-use crate::hook::{Ended, Hook, Job, Line};
+use crate::hook::{Hook, HookInput, HookLine, HookResult};
 use crate::sandbox::{Behaviour, Lifecycle, SandboxConfig};
 
 const WEB: &str = r"
@@ -50,32 +50,39 @@ const BACKUP: &[&str] = &["copying 0 of 2 shards", "copying 1 of 2 shards", "2 o
 const TRAFFIC: &[&str] = &["draining connections", "no connection left"];
 
 /// Delay between lines, long enough to read them.
-const BREATH: Duration = Duration::from_millis(700);
+const LINE_DELAY: Duration = Duration::from_millis(700);
 
 /// A hook that only prints lines.
-struct Pretended(&'static [&'static str]);
+struct ScriptedHook(&'static [&'static str]);
 
-impl Hook for Pretended {
-    async fn run(&self, _: &Job, output: mpsc::UnboundedSender<Line>, _stop: oneshot::Receiver<()>) -> Ended {
+impl Hook for ScriptedHook {
+    async fn run(
+        &self,
+        _: &HookInput,
+        output: mpsc::UnboundedSender<HookLine>,
+        _stop: oneshot::Receiver<()>,
+    ) -> HookResult {
         for line in self.0 {
-            let _ = output.send(Line { text: (*line).to_owned(), aside: false });
-            tokio::time::sleep(BREATH).await;
+            let _ = output.send(HookLine { text: (*line).to_owned(), local_only: false });
+            tokio::time::sleep(LINE_DELAY).await;
         }
-        Ended { how: Ending::Done, message: String::new() }
+        HookResult { outcome: HookOutcome::Done, message: String::new() }
     }
 }
 
 pub(super) async fn run(output: &OutputFlags) -> CommandResult {
     let behaviour = Behaviour { stop_delay: Duration::from_secs(1), ..Behaviour::default() };
     let config = SandboxConfig { lifecycle: Lifecycle::Controllers, behaviour, ..SandboxConfig::default() };
-    let stage = Stage::open(config, WEB, 3, "deployment/web").await?;
-    say("\nThis demo evicts three pods. Their template lists two responders that run \
+    let stage = DemoCluster::open(config, WEB, 3, "deployment/web").await?;
+    write_stderr_wrapped(
+        "\nThis demo evicts three pods. Their template lists two responders that run \
          first: a backup, then a traffic drain. A PodDisruptionBudget keeps two pods available.\n\n\
          On a real cluster you would type:\n\n    kubectl kapr evict deployment/web -n shop\n\n\
          and the responders would run somewhere else:\n\n    \
-         kubectl kapr respond -n shop --name backup.acme.io/web \\\n        --exec './backup \"$KAPR_POD_NAME\"'\n\n");
+         kubectl kapr respond -n shop --name backup.acme.io/web \\\n        --exec './backup \"$KAPR_POD_NAME\"'\n\n",
+    );
     let session = stage.session(output).await?;
-    let (close, closing) = watch::channel(Closing::Open);
+    let (close, closing) = watch::channel(ShutdownPhase::Running);
     let eviction = async {
         let args = EvictArgs {
             what: vec!["deployment/web".to_owned()],
@@ -86,21 +93,21 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
             ..EvictArgs::default()
         };
         let exit = Box::pin(evict::run(&args, &session)).await;
-        let _ = close.send(Closing::Stopping);
+        let _ = close.send(ShutdownPhase::Stopping);
         exit
     };
     let (exit, (), ()) = tokio::join!(
         eviction,
-        respond(&session, "backup.acme.io/web", Pretended(BACKUP), closing.clone()),
-        respond(&session, "traffic.acme.io/web", Pretended(TRAFFIC), closing.clone()),
+        respond(&session, "backup.acme.io/web", ScriptedHook(BACKUP), closing.clone()),
+        respond(&session, "traffic.acme.io/web", ScriptedHook(TRAFFIC), closing.clone()),
     );
     let epilogue = "Each pod was evicted after both responders completed, and the next eviction waited \
                     until its replacement was ready.";
-    ended("eviction", epilogue, exit?, Exit::Done)
+    finish_demo("eviction", epilogue, exit?, Exit::Done)
 }
 
 /// Runs a responder without output; the eviction view shows its status.
-async fn respond(session: &Session, name: &str, hook: Pretended, closing: watch::Receiver<Closing>) {
+async fn respond(session: &Session, name: &str, hook: ScriptedHook, closing: watch::Receiver<ShutdownPhase>) {
     let responder = Responder {
         name,
         assignments: &KubeAssignments::new(&session.connection),

@@ -3,14 +3,14 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::demo::{Stage, ended};
+use super::demo::{DemoCluster, finish_demo};
 use super::flags::OutputFlags;
 use super::fleet::FleetArgs;
 use super::pipeline::Clusters;
 use super::policy_flags::PolicyFlags;
 use super::rollout::RolloutArgs;
-use super::session::say;
-use super::wanted_args::{SourceArgs, WantedArgs};
+use super::session::write_stderr_wrapped;
+use super::wanted_args::{RecommendationArgs, SourceArgs};
 use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};
 use crate::error::CommandResult;
@@ -21,11 +21,11 @@ const WORKLOADS: usize = 12;
 const BAD: usize = 7;
 
 pub(super) async fn run(output: &OutputFlags) -> CommandResult {
-    let (manifest, report, pods) = texts();
-    let stage = Stage::open(SandboxConfig::default(), &manifest, pods, "12 deployments").await?;
+    let (manifest, report, pods) = manifests();
+    let stage = DemoCluster::open(SandboxConfig::default(), &manifest, pods, "12 deployments").await?;
     let file = stage.folder().join("report.yaml");
     std::fs::write(&file, report)?;
-    say(
+    write_stderr_wrapped(
         "\nA recommender reports that twelve deployments request twice the CPU they need. One of them crashes with less.\n\n\
          On a real cluster you would run:\n\n    \
          kubectl kapr rollout -f report.yaml --parallel 4 --max-failed 1 \\\n        --steps 50%,100% --pause 1s --min-ready 3s\n\n",
@@ -40,15 +40,16 @@ pub(super) async fn run(output: &OutputFlags) -> CommandResult {
     let source = SourceArgs { filename: vec![file.display().to_string()], ..SourceArgs::default() };
     let fleet =
         FleetArgs { parallel: Some(Parallel::Count(4)), max_failed: Some(MaxFailed::Count(1)), ..FleetArgs::default() };
-    let args = RolloutArgs { wanted: WantedArgs { source, policy }, fleet, yes: true, ..RolloutArgs::default() };
+    let args =
+        RolloutArgs { wanted: RecommendationArgs { source, policy }, fleet, yes: true, ..RolloutArgs::default() };
     let exit = Box::pin(super::rollout::run_in(&args, &Clusters::single(session))).await?;
     let epilogue = "The one that crashed was rolled back, and its values are denied until you allow them. The others continued, and \
                     rerunning the command would skip them.";
-    ended("rollout", epilogue, exit, Exit::DoneExcept)
+    finish_demo("rollout", epilogue, exit, Exit::PartiallyDone)
 }
 
 /// The manifests, the recommendations and the total pod count.
-fn texts() -> (String, String, usize) {
+fn manifests() -> (String, String, usize) {
     let mut manifest = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n".to_owned();
     let (mut report, mut pods) = (String::new(), 0);
     for number in 0..WORKLOADS {

@@ -48,7 +48,7 @@ pub(super) struct Script {
 }
 
 /// CPU demand and metrics lag for the analysis scenarios.
-const MEASURED: &str = "{sandbox.kapr.dev/cpu-demand: 200m, sandbox.kapr.dev/metrics-lag: 1s}";
+const METRICS_ANNOTATIONS: &str = "{sandbox.kapr.dev/cpu-demand: 200m, sandbox.kapr.dev/metrics-lag: 1s}";
 
 impl Scenario {
     /// The scenario's `--persist` mode.
@@ -122,13 +122,13 @@ impl Scenario {
                            pod was changed, and the revision is denied.",
                 ..usual
             },
-            Self::Throttled | Self::NoData => self.analysed(usual),
-            Self::Adopt | Self::Persist => self.kept(usual),
+            Self::Throttled | Self::NoData => self.analysis_script(usual),
+            Self::Adopt | Self::Persist => self.persistence_script(usual),
         })
     }
 
     /// The scenarios that persist the values.
-    fn kept(self, usual: Script) -> Script {
+    fn persistence_script(self, usual: Script) -> Script {
         if self == Self::Adopt {
             return Script {
                 intro: "The 11 pods need 250m of CPU, and so does every pod created later. \
@@ -150,8 +150,8 @@ impl Scenario {
     }
 
     /// The scenarios that query Prometheus.
-    fn analysed(self, usual: Script) -> Script {
-        let usual = Script { cpu_limit: "400m", annotations: MEASURED, ..usual };
+    fn analysis_script(self, usual: Script) -> Script {
+        let usual = Script { cpu_limit: "400m", annotations: METRICS_ANNOTATIONS, ..usual };
         if self == Self::NoData {
             return Script {
                 intro: "The limit is raised, which does no harm. But Prometheus stops scraping the pods \

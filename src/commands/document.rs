@@ -9,7 +9,7 @@ use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 use crate::render::document::Document;
 use crate::render::jsonpath;
-use crate::render::text::{clean, fold_lines, json};
+use crate::render::text::{sanitize, sanitize_json, wrap_hanging_lines};
 
 /// Prints `value` in the selected format, or `text` for table formats. `text` receives whether `-o wide` is set and the
 /// terminal width. If there is nothing to show, it reports that on stderr and returns an empty string.
@@ -33,8 +33,9 @@ pub fn document<'a, D: Into<Document<'a>>>(
         OutputFormat::Json => Ok(Some(escaped(&value().into()))),
         OutputFormat::Yaml => yaml(&value().into()).map(Some),
         OutputFormat::JsonPath(template) => {
-            let text = jsonpath::print(template, &value().into().tree());
-            text.map(|text| Some(harmless(&text))).map_err(|why| CommandError::usage(format!("-o jsonpath: {why}")))
+            let text = jsonpath::print(template, &value().into().to_value());
+            text.map(|text| Some(escape_controls(&text)))
+                .map_err(|why| CommandError::usage(format!("-o jsonpath: {why}")))
         }
         OutputFormat::Table | OutputFormat::Wide | OutputFormat::Name | OutputFormat::Html | OutputFormat::Markdown => {
             Ok(None)
@@ -43,21 +44,21 @@ pub fn document<'a, D: Into<Document<'a>>>(
 }
 
 /// Escapes control characters, except the tabs and newlines that a template may add.
-fn harmless(text: &str) -> String {
-    let line = |line: &str| line.split('\t').map(clean).collect::<Vec<_>>().join("\t");
+fn escape_controls(text: &str) -> String {
+    let line = |line: &str| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t");
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// Serializes as JSON with terminal control characters escaped.
 fn escaped(value: &Document<'_>) -> String {
-    let text = value.lines();
-    if let Cow::Owned(escaped) = json(&text) { escaped } else { text }
+    let text = value.to_pretty_json();
+    if let Cow::Owned(escaped) = sanitize_json(&text) { escaped } else { text }
 }
 
 pub fn yaml(value: &Document<'_>) -> CommandResult<String> {
     let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     // If the YAML contains control characters, print escaped JSON, which is also valid YAML.
-    let plain = text.lines().all(|line| clean(line) == line);
+    let plain = text.lines().all(|line| sanitize(line) == line);
     Ok(if plain { text } else { escaped(value) })
 }
 
@@ -65,18 +66,18 @@ pub fn yaml(value: &Document<'_>) -> CommandResult<String> {
 pub fn summary_out(format: &OutputFormat) -> Box<dyn Write + Send> {
     match (format, columns()) {
         (OutputFormat::Json, _) | (_, usize::MAX) => Box::new(io::stdout()),
-        (_, columns) => Box::new(Folded { columns }),
+        (_, columns) => Box::new(WrappingWriter { columns }),
     }
 }
 
 /// Word-wraps stdout. Each write must consist of whole lines.
-struct Folded {
+struct WrappingWriter {
     columns: usize,
 }
 
-impl Write for Folded {
+impl Write for WrappingWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        io::stdout().write_all(fold_lines(&String::from_utf8_lossy(text), self.columns).as_bytes())?;
+        io::stdout().write_all(wrap_hanging_lines(&String::from_utf8_lossy(text), self.columns).as_bytes())?;
         Ok(text.len())
     }
 

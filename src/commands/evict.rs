@@ -10,25 +10,25 @@ use tokio::time::Instant;
 use super::conduct::exit_of;
 use super::confirm::confirm;
 use super::evict_budgets;
-use super::evict_choice::{self, Chosen};
+use super::evict_choice::{self, SelectedPods};
 use super::evict_leftovers;
 use super::evict_losses;
 use super::formats;
 use super::rollout::DryRun;
-use super::session::{ServerClock, Session, tell, warn};
+use super::session::{ServerClock, Session, warn, write_stderr};
 use super::signals;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::connect::Connection;
-use crate::cluster::evict_rights::rights_to;
+use crate::cluster::evict_rights::permissions_to_evict;
 use crate::cluster::lifecycle::Lifecycle as _;
-use crate::cluster::rights::missing_rights;
-use crate::core::before::LackOf;
-use crate::core::eviction::case::Case;
+use crate::cluster::rights::missing_permissions;
+use crate::core::before::PermissionPurpose;
+use crate::core::eviction::case::PodEviction;
 use crate::core::eviction::event::{Event, Mode};
-use crate::core::eviction::outcome::Stop;
+use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::exit::Exit;
 use crate::core::rollout::event::Level;
-use crate::engine::evict::{Intention, Operator};
+use crate::engine::evict::{EvictionRunner, EvictionSpec};
 use crate::error::{CommandError, CommandResult};
 use crate::render::evict::reporter;
 
@@ -103,8 +103,8 @@ pub enum ModeFlag {
 pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
-    let way = way(args.mode, session, &lifecycle).await?;
-    let mut chosen = evict_choice::choose(args, session, &lifecycle, way.mode).await?;
+    let way = resolve_mode(args.mode, session, &lifecycle).await?;
+    let mut chosen = evict_choice::select_pods(args, session, &lifecycle, way.mode).await?;
     chosen.warnings.extend(evict_losses::warnings(session, &chosen.pods).await);
     chosen.warnings.extend(evict_budgets::warnings(session, &chosen.pods, way.mode).await);
     if args.dry_run != DryRun::None {
@@ -113,35 +113,39 @@ pub async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     }
     if chosen.targets.is_empty() {
         if way.mode != Mode::Api {
-            evict_leftovers::tidy(session, &lifecycle, &[]).await;
+            evict_leftovers::delete_orphaned_requests(session, &lifecycle, &[]).await;
         }
         // JSON consumers expect a result event.
         if session.output.output.name() == "json" {
-            return conduct(args, session, &lifecycle, way, chosen).await;
+            return execute(args, session, &lifecycle, way, chosen).await;
         }
         warn(&chosen.warnings);
-        tell("no pod to evict\n");
+        write_stderr("no pod to evict\n");
         return Ok(Exit::Done);
     }
     if args.yes {
         warn(&chosen.warnings);
     }
-    if !confirm(&question(args, session, &chosen), args.yes)? {
+    if !confirm(&confirmation_prompt(args, session, &chosen), args.yes)? {
         return Ok(Exit::Done);
     }
     if way.mode != Mode::Api {
-        evict_leftovers::tidy(session, &lifecycle, &chosen.targets).await;
+        evict_leftovers::delete_orphaned_requests(session, &lifecycle, &chosen.targets).await;
     }
-    conduct(args, session, &lifecycle, way, chosen).await
+    execute(args, session, &lifecycle, way, chosen).await
 }
 
 /// The initial mode, and whether drive mode is available as a fallback.
-struct Way {
+struct ResolvedEvictMode {
     mode: Mode,
     fallback: Result<(), String>,
 }
 
-async fn way(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> CommandResult<Way> {
+async fn resolve_mode(
+    flag: ModeFlag,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+) -> CommandResult<ResolvedEvictMode> {
     let is_served = flag != ModeFlag::Api && lifecycle.is_served().await?;
     let mode = match flag {
         ModeFlag::Auto if !is_served => Mode::Api,
@@ -155,28 +159,28 @@ async fn way(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> Co
         ModeFlag::Api => Mode::Api,
     };
     let namespace = &session.connection.namespace;
-    session.before().expect(namespace, &rights_to(mode), LackOf::Work).await?;
+    session.preflight().require_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
     if flag != ModeFlag::Auto || mode != Mode::Request {
         let leaves_it = || Err("--mode request does not fall back to drive mode".to_owned());
-        return Ok(Way { mode, fallback: if flag == ModeFlag::Request { leaves_it() } else { Ok(()) } });
+        return Ok(ResolvedEvictMode { mode, fallback: if flag == ModeFlag::Request { leaves_it() } else { Ok(()) } });
     }
-    let missing = missing_rights(&session.connection.read, namespace, &rights_to(Mode::Drive)).await?;
-    let mode = Mode::first(is_served, session.version.minor, missing.is_empty());
+    let missing = missing_permissions(&session.connection.read, namespace, &permissions_to_evict(Mode::Drive)).await?;
+    let mode = Mode::initial(is_served, session.version.minor, missing.is_empty());
     if missing.is_empty() {
-        return Ok(Way { mode, fallback: Ok(()) });
+        return Ok(ResolvedEvictMode { mode, fallback: Ok(()) });
     }
     let names = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let reason = format!("drive mode lacks permissions ({names}); --mode api evicts without responders");
-    Ok(Way { mode, fallback: Err(reason) })
+    Ok(ResolvedEvictMode { mode, fallback: Err(reason) })
 }
 
-fn question(args: &EvictArgs, session: &Session, chosen: &Chosen) -> String {
+fn confirmation_prompt(args: &EvictArgs, session: &Session, chosen: &SelectedPods) -> String {
     let names = chosen.targets.iter().map(|target| &*target.name);
     let count = chosen.targets.len();
     let question = format!(
         "Evict {} of {} in namespace {} of context {}, {} at a time: {}.",
         crate::render::text::plural(count, "pod"),
-        chosen.of,
+        chosen.description,
         session.connection.namespace,
         session.connection.context.as_deref().unwrap_or("none"),
         args.max_unavailable,
@@ -185,37 +189,37 @@ fn question(args: &EvictArgs, session: &Session, chosen: &Chosen) -> String {
     std::iter::once(question).chain(chosen.warnings.iter().cloned()).collect::<Vec<_>>().join(" ")
 }
 
-async fn conduct(
+async fn execute(
     args: &EvictArgs,
     session: &Session,
     lifecycle: &KubeLifecycle,
-    way: Way,
-    chosen: Chosen,
+    way: ResolvedEvictMode,
+    chosen: SelectedPods,
 ) -> CommandResult {
     let screen = session.screen(reporter);
     let (send, stops) = mpsc::unbounded_channel();
     let operator = session.holder.operator.clone();
-    let requests = chosen.targets.iter().map(|target| Case::new(target.clone(), &operator).request);
+    let requests = chosen.targets.iter().map(|target| PodEviction::new(target.clone(), &operator).request_name);
     let abort_message = match way.mode {
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {
-            let command = withdrawal(&session.connection, &requests.collect::<Vec<_>>());
+            let command = withdraw_command(&session.connection, &requests.collect::<Vec<_>>());
             format!("stopped at once; withdraw the remaining requests with: {command}")
         }
     };
     let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
     let notice = Event::Notice { level: Level::Info, message };
-    let stop = move |signal| drop(send.send(Stop::Interrupted { signal }));
+    let stop = move |signal| drop(send.send(EvictStopReason::Interrupted { signal }));
     let signals = tokio::spawn(signals::forward(screen.clone(), notice, stop, abort_message));
     let clock = ServerClock(session.connection.clone());
-    let by = Operator {
+    let by = EvictionRunner {
         lifecycle,
         clock: &clock,
         namespace: session.connection.namespace.clone(),
         operator,
         context: session.connection.context.clone(),
     };
-    let intention = Intention {
+    let intention = EvictionSpec {
         targets: chosen.targets,
         mode: way.mode,
         fallback: way.fallback,
@@ -231,14 +235,14 @@ async fn conduct(
 }
 
 /// A self-contained kubectl command that withdraws these requests.
-fn withdrawal(connection: &Connection, requests: &[Box<str>]) -> String {
-    let context = connection.context.as_ref().map_or(String::new(), |name| format!(" --context {}", in_shell(name)));
+fn withdraw_command(connection: &Connection, requests: &[Box<str>]) -> String {
+    let context = connection.context.as_ref().map_or(String::new(), |name| format!(" --context {}", shell_quote(name)));
     let namespace = &connection.namespace;
     format!("kubectl delete{context} -n {namespace} --ignore-not-found evictionrequests {}", requests.join(" "))
 }
 
 /// Quotes a word for the shell if needed.
-pub(super) fn in_shell(word: &str) -> String {
+pub(super) fn shell_quote(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/@=+".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         return word.to_owned();
@@ -250,13 +254,13 @@ pub(super) fn in_shell(word: &str) -> String {
 mod tests {
     use rstest::rstest;
 
-    use super::in_shell;
+    use super::shell_quote;
 
     #[rstest]
     #[case("arn:aws:eks:eu-west-1:1:cluster/prod", "arn:aws:eks:eu-west-1:1:cluster/prod")]
     #[case("my cluster", "'my cluster'")]
     #[case("a'; rm -r x", r"'a'\''; rm -r x'")]
     fn words_are_quoted_for_the_shell(#[case] word: &str, #[case] want: &str) {
-        assert_eq!(in_shell(word), want);
+        assert_eq!(shell_quote(word), want);
     }
 }

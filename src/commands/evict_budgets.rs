@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use super::evict_losses::{NAMED, names};
+use super::evict_losses::{MAX_NAMES, names};
 use super::session::Session;
-use crate::cluster::budgets::Budgets;
+use crate::cluster::budgets::PdbList;
 use crate::core::eviction::event::{BudgetView, Mode};
 use crate::core::eviction::objects::TargetPod;
 use crate::render::text;
 
 /// Warnings for the pods that are blocked now. Empty if PDBs cannot be listed; the eviction itself then reports them.
 pub(super) async fn warnings(session: &Session, pods: &[TargetPod], mode: Mode) -> Vec<String> {
-    let budgets = Budgets::list(&session.connection.read, &session.connection.namespace).await.ok();
-    let Some(budgets) = budgets.filter(Budgets::may_block) else { return Vec::new() };
-    sentences(pods.iter().map(|pod| (pod, budgets.covering(&pod.labels))), mode)
+    let budgets = PdbList::list(&session.connection.read, &session.connection.namespace).await.ok();
+    let Some(budgets) = budgets.filter(PdbList::may_block) else { return Vec::new() };
+    blocked_warnings(pods.iter().map(|pod| (pod, budgets.covering(&pod.labels))), mode)
 }
 
-fn sentences<'a>(pods: impl Iterator<Item = (&'a TargetPod, Vec<BudgetView>)>, mode: Mode) -> Vec<String> {
+fn blocked_warnings<'a>(pods: impl Iterator<Item = (&'a TargetPod, Vec<BudgetView>)>, mode: Mode) -> Vec<String> {
     let mut blocked = BTreeMap::<(String, &str), Vec<&TargetPod>>::new();
     for (pod, budgets) in pods {
         let reason = if pod.ready { reason(&budgets) } else { unhealthy_reason(pod, &budgets) };
@@ -24,19 +24,19 @@ fn sentences<'a>(pods: impl Iterator<Item = (&'a TargetPod, Vec<BudgetView>)>, m
             blocked.entry(reason).or_default().push(pod);
         }
     }
-    let sentence = |((reason, remedy), pods): ((String, &str), Vec<&TargetPod>)| {
+    let message = |((reason, remedy), pods): ((String, &str), Vec<&TargetPod>)| {
         let names = names(&pods);
         let has_responders = mode != Mode::Api && pods.iter().any(|pod| !pod.responders.is_empty());
         let responder_note = if has_responders { " Their responders would still run first." } else { "" };
         format!("{reason}: {names}.{remedy}{responder_note}")
     };
-    blocked.into_iter().map(sentence).collect()
+    blocked.into_iter().map(message).collect()
 }
 
 /// Why a pod that is not ready may be blocked. Budgets do not apply to pending, finished or terminating pods.
 fn unhealthy_reason(pod: &TargetPod, budgets: &[BudgetView]) -> Option<(String, &'static str)> {
     let [budget @ BudgetView { name, healthy, needed, .. }] = budgets else { return None };
-    let may_be_running = pod.node.is_some() && pod.ended.is_none() && pod.deleting_at.is_none();
+    let may_be_running = pod.node.is_some() && pod.terminated.is_none() && pod.deleting_at.is_none();
     (may_be_running && budget.blocks_unhealthy()).then(|| {
         let status = format!("it needs {needed} healthy and has {healthy}");
         let reason = format!("PodDisruptionBudget {name} also blocks running pods that are not ready ({status})");
@@ -50,22 +50,23 @@ fn reason(budgets: &[BudgetView]) -> Option<(String, &'static str)> {
         [] => return None,
         [one] => one,
         many => {
-            let names = text::list(many.iter().map(|budget| &*budget.name), NAMED);
+            let names = text::list(many.iter().map(|budget| &*budget.name), MAX_NAMES);
             return Some((format!("Cannot evict pods with more than one PodDisruptionBudget ({names})"), ""));
         }
     };
-    let BudgetView { name, healthy, needed, expected, trouble, .. } = one;
+    let BudgetView { name, healthy, needed, expected, sync_error, .. } = one;
     let never = format!("PodDisruptionBudget {name} can never allow an eviction");
     match one {
         _ if one.allowed > 0 => None,
-        _ if !trouble.is_empty() => {
-            let remedy = if trouble.ends_with(UNSCALED) { " Set minAvailable to an integer." } else { "" };
-            Some((format!("PodDisruptionBudget {name} allows no disruptions ({trouble})"), remedy))
+        _ if !sync_error.is_empty() => {
+            let remedy =
+                if sync_error.ends_with(NO_SCALE_SUBRESOURCE) { " Set minAvailable to an integer." } else { "" };
+            Some((format!("PodDisruptionBudget {name} allows no disruptions ({sync_error})"), remedy))
         }
-        _ if one.is_hopeless() && one.counts_pods => {
+        _ if one.always_blocks() && one.has_integer_min_available => {
             Some((format!("{never} (it needs {needed} healthy of {expected})"), " Add a replica."))
         }
-        _ if one.is_hopeless() => {
+        _ if one.always_blocks() => {
             Some((format!("{never} (it needs {needed} healthy of {expected})"), " Use maxUnavailable: 1 instead."))
         }
         _ => Some((
@@ -78,4 +79,4 @@ fn reason(budgets: &[BudgetView]) -> Option<(String, &'static str)> {
 }
 
 /// The disruption controller needs the owner's scale unless `minAvailable` is an integer.
-const UNSCALED: &str = "does not implement the scale subresource";
+const NO_SCALE_SUBRESOURCE: &str = "does not implement the scale subresource";

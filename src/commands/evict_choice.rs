@@ -6,34 +6,34 @@ use super::evict::EvictArgs;
 use super::session::Session;
 use super::workload_arg;
 use crate::clock::Clock as _;
-use crate::cluster::lifecycle::{Lifecycle, Selection};
+use crate::cluster::lifecycle::{Lifecycle, TargetPodFilter};
 use crate::cluster::{Cluster as _, KubeLifecycle};
-use crate::core::before::old_template;
+use crate::core::before::stale_template_error;
 use crate::core::eviction::choice;
 use crate::core::eviction::event::Mode;
-use crate::core::eviction::objects::{Keeper, Target, TargetPod};
-use crate::core::resources::carries;
-use crate::core::status::{Operator, command};
+use crate::core::eviction::objects::{ControllerRef, Target, TargetPod};
+use crate::core::resources::contains_values;
+use crate::core::status::{LeaseHolder, command};
 use crate::core::successors;
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult};
-use crate::store::{Store as _, Subject};
+use crate::store::{RecordOwner, Store as _};
 
 /// The selected pods.
-pub(super) struct Chosen {
+pub(super) struct SelectedPods {
     pub targets: Vec<Target>,
     /// The targets that still exist.
     pub pods: Vec<TargetPod>,
     /// The selection, for display: `deployment/web`, `the selector app=web`.
-    pub of: String,
+    pub description: String,
     /// Warnings about the effects of evicting these pods.
     pub warnings: Vec<String>,
 }
 
-impl Chosen {
-    fn new(targets: Vec<Target>, mut pods: Vec<TargetPod>, of: String, warnings: Vec<String>) -> Self {
+impl SelectedPods {
+    fn new(targets: Vec<Target>, mut pods: Vec<TargetPod>, description: String, warnings: Vec<String>) -> Self {
         pods.retain(|pod| targets.contains(&pod.target));
-        Self { targets, pods, of, warnings }
+        Self { targets, pods, description, warnings }
     }
 }
 
@@ -46,24 +46,24 @@ pub(super) fn selector(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(super) async fn choose(
+pub(super) async fn select_pods(
     args: &EvictArgs,
     session: &Session,
     lifecycle: &KubeLifecycle,
     mode: Mode,
-) -> CommandResult<Chosen> {
+) -> CommandResult<SelectedPods> {
     if let Some(selector) = &args.selector {
-        let selection = Selection { labels: selector.clone(), name: None };
+        let selection = TargetPodFilter { labels: selector.clone(), name: None };
         let pods = lifecycle.targets(&session.connection.namespace, &selection).await?;
         let of = format!("the selector {selector}");
         let targets = choice::all(&pods);
         let warnings = warnings_about(session, &pods, &targets).await;
-        return Ok(Chosen::new(targets, pods, of, warnings));
+        return Ok(SelectedPods::new(targets, pods, of, warnings));
     }
     match names(&args.what)? {
         Some(names) if args.off_target => {
-            let sentence = format!("--off-target requires a workload, not pod/{}", names.join(", pod/"));
-            Err(CommandError::usage(sentence))
+            let message = format!("--off-target requires a workload, not pod/{}", names.join(", pod/"));
+            Err(CommandError::usage(message))
         }
         Some(names) => by_name(&names, session, lifecycle, mode).await,
         None => {
@@ -96,7 +96,7 @@ fn names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
         }
         _ => return Ok(None),
     };
-    if let Some(bad) = names.iter().find(|name| !crate::core::recommendation::is_name(name, 253)) {
+    if let Some(bad) = names.iter().find(|name| !crate::core::recommendation::is_valid_name(name, 253)) {
         return Err(CommandError::usage(format!("{bad:?} is not a valid pod name")));
     }
     if names.is_empty() {
@@ -105,23 +105,28 @@ fn names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
     Ok(Some(names))
 }
 
-async fn by_name(names: &[String], session: &Session, lifecycle: &KubeLifecycle, mode: Mode) -> CommandResult<Chosen> {
+async fn by_name(
+    names: &[String],
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    mode: Mode,
+) -> CommandResult<SelectedPods> {
     let namespace = &session.connection.namespace;
     let name = if let [only] = names { Some(only.clone()) } else { None };
-    let selection = Selection { labels: String::new(), name };
+    let selection = TargetPodFilter { labels: String::new(), name };
     let pods = lifecycle.targets(namespace, &selection).await?;
     let requests = if mode == Mode::Api { Vec::new() } else { lifecycle.requests(namespace).await? };
-    let choice::Named { targets, replaced } =
+    let choice::ResolvedPodNames { targets, replaced } =
         choice::by_name(names, &pods, &requests, &session.holder.operator, session.clock.now()).map_err(|missing| {
-            let sentence = format!("pod {} not found in namespace {namespace:?}", missing.join(", "));
-            CommandError::refused(sentence).hint(format!("kubectl get pods -n {namespace}"))
+            let message = format!("pod {} not found in namespace {namespace:?}", missing.join(", "));
+            CommandError::refused(message).hint(format!("kubectl get pods -n {namespace}"))
         })?;
     let mut warnings = warnings_about(session, &pods, &targets).await;
     warnings.extend(replaced.iter().map(|pod| {
         let name = &pod.name;
         format!("the pod {name} of the interrupted eviction is gone; a new pod has its name and is skipped: run the command again to evict it")
     }));
-    Ok(Chosen::new(targets, pods, format!("{} named", names.len()), warnings))
+    Ok(SelectedPods::new(targets, pods, format!("{} named", names.len()), warnings))
 }
 
 async fn of_workload(
@@ -129,49 +134,51 @@ async fn of_workload(
     reference: &WorkloadRef,
     session: &Session,
     lifecycle: &KubeLifecycle,
-) -> CommandResult<Chosen> {
+) -> CommandResult<SelectedPods> {
     let workload = session.workload(reference).await?;
-    let selection = Selection { labels: workload.selector.clone(), name: None };
+    let selection = TargetPodFilter { labels: workload.selector.clone(), name: None };
     let pods = lifecycle.targets(&reference.namespace, &selection).await?;
     let own = |pod: &TargetPod| pod.owner_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
     let pods = pods.into_iter().filter(own).collect::<Vec<_>>();
     let mut targets = choice::all(&pods);
     if !args.off_target {
         let warnings = warnings(session, &workload, &targets).await;
-        return Ok(Chosen::new(targets, pods, reference.to_string(), warnings));
+        return Ok(SelectedPods::new(targets, pods, reference.to_string(), warnings));
     }
     let record = session.journal(&workload).await?.record;
-    let run = successors::meant(&record).ok_or_else(|| {
-        let sentence = format!("no run of {reference} is active or has succeeded: --off-target has no target");
-        CommandError::refused(sentence).hint(command("history", reference))
+    let run = successors::effective_run(&record).ok_or_else(|| {
+        let message = format!("no run of {reference} is active or has succeeded: --off-target has no target");
+        CommandError::refused(message).hint(command("history", reference))
     })?;
     let views = session.cluster.pods(&workload).await?.pods;
     targets = choice::off_target(targets, &views, &run.target);
-    if let Some(values) = successors::born_without(&workload, &record, &run.target).filter(|_| !targets.is_empty()) {
-        let sentence = format!("the template of {reference} has {values}: replacement pods would also be off target");
+    if let Some(values) =
+        successors::replacement_differences(&workload, &record, &run.target).filter(|_| !targets.is_empty())
+    {
+        let message = format!("the template of {reference} has {values}: replacement pods would also be off target");
         let next = if record.active().is_some() { "status" } else { "export" };
-        return Err(CommandError::refused(sentence)
+        return Err(CommandError::refused(message)
             .hint("apply the recommendation to the template, which also replaces the pods")
             .hint(command(next, reference)));
     }
     // Values that an admission policy sets on new pods do not depend on the template.
-    let is_given = record.given_to_new_pods().is_some_and(|given| carries(given, &run.target));
+    let is_given = record.new_pod_overrides().is_some_and(|given| contains_values(given, &run.target));
     if !targets.is_empty()
         && !is_given
-        && let Some(error) = old_template(&workload)
+        && let Some(error) = stale_template_error(&workload)
     {
         return Err(error.into());
     }
     let of = format!("{reference} that are not at revision {}", run.revision);
-    Ok(Chosen::new(targets, pods, of, Vec::new()))
+    Ok(SelectedPods::new(targets, pods, of, Vec::new()))
 }
 
 /// [`warnings`] for the workloads that own the selected pods.
 async fn warnings_about(session: &Session, pods: &[TargetPod], chosen: &[Target]) -> Vec<String> {
     let uids = chosen.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
-    let workload = |pod: &'_ TargetPod| match &pod.keeper {
-        Some(Keeper::Workload(workload)) => Some(workload.clone()),
-        Some(Keeper::Other(_)) | None => None,
+    let workload = |pod: &'_ TargetPod| match &pod.controller {
+        Some(ControllerRef::Workload(workload)) => Some(workload.clone()),
+        Some(ControllerRef::Other(_)) | None => None,
     };
     let workloads = pods.iter().filter(|pod| uids.contains(&pod.target.uid)).filter_map(workload);
     let mut out = Vec::new();
@@ -185,13 +192,13 @@ async fn warnings_about(session: &Session, pods: &[TargetPod], chosen: &[Target]
 
 /// Warnings about resized values that replacement pods will lack. Best effort: eviction does not require the record.
 async fn warnings(session: &Session, workload: &WorkloadView, chosen: &[Target]) -> Vec<String> {
-    let subject = Subject::of(workload);
+    let subject = RecordOwner::of(workload);
     let (stored, lease, pods) =
         tokio::join!(session.store.read(&subject), session.store.read_lease(&subject), session.cluster.pods(workload));
     let mut pods = pods.map(|listing| listing.pods).unwrap_or_default();
     let uids = chosen.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     pods.retain(|pod| uids.contains(&pod.uid));
-    let operator = Operator::of(lease.unwrap_or_default(), session.clock.now());
+    let operator = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
     stored.map(|stored| successors::warnings(workload, &stored.record, &operator, &pods)).unwrap_or_default()
 }
 

@@ -2,27 +2,27 @@
 
 use super::session::Session;
 use crate::cluster::KubeLifecycle;
-use crate::cluster::lifecycle::{Lifecycle as _, Selection};
-use crate::core::eviction::choice::left_behind;
+use crate::cluster::lifecycle::{Lifecycle as _, TargetPodFilter};
+use crate::core::eviction::choice::orphaned_requests;
 use crate::core::eviction::objects::{RequestView, Target};
-use crate::core::eviction::write::{Handle, Write};
+use crate::core::eviction::write::{EvictionObjectRef, Write};
 
 /// Deletes this operator's orphaned requests whose pod is gone, except for `targets`, which the eviction handles.
 /// Errors are ignored; the next `evict` retries.
-pub(super) async fn tidy(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
+pub(super) async fn delete_orphaned_requests(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
     let namespace = &session.connection.namespace;
     let Ok(requests) = lifecycle.requests(namespace).await else { return };
-    for request in left_behind(&requests, &[], &session.holder.operator) {
+    for request in orphaned_requests(&requests, &[], &session.holder.operator) {
         if !targets.contains(&request.target) && is_gone(lifecycle, namespace, request).await {
-            let request = Handle { version: None, ..request.into() };
-            let _ = lifecycle.write(namespace, &Write::Forget { request }).await;
+            let request = EvictionObjectRef { version: None, ..request.into() };
+            let _ = lifecycle.write(namespace, &Write::DeleteRequest { request }).await;
         }
     }
 }
 
 /// Whether no pod has the target's name and UID.
 async fn is_gone(lifecycle: &KubeLifecycle, namespace: &str, request: &RequestView) -> bool {
-    let selection = Selection { labels: String::new(), name: Some(request.target.name.to_string()) };
+    let selection = TargetPodFilter { labels: String::new(), name: Some(request.target.name.to_string()) };
     let pods = lifecycle.targets(namespace, &selection).await;
     pods.is_ok_and(|pods| pods.iter().all(|pod| pod.target.uid != request.target.uid))
 }

@@ -9,12 +9,12 @@ use crate::core::eviction::objects::TargetPod;
 use crate::render::text;
 
 /// Maximum number of names in a warning.
-pub(super) const NAMED: usize = 5;
+pub(super) const MAX_NAMES: usize = 5;
 
 /// One warning per kind of loss.
 pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<String> {
-    let running = pods.iter().filter(|pod| pod.ended.is_none()).collect::<Vec<_>>();
-    let mut out = sentences(&running);
+    let running = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
+    let mut out = pod_warnings(&running);
     let mut of_jobs = BTreeMap::<&str, Vec<&TargetPod>>::new();
     for pod in running {
         if let Some(job) = &pod.job {
@@ -23,7 +23,7 @@ pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<Strin
     }
     for (name, pods) in of_jobs {
         match jobs::read(&session.connection.read, &session.connection.namespace, name).await {
-            Ok(job) => out.extend(job.and_then(|job| end_of(name, &job, &pods))),
+            Ok(job) => out.extend(job.and_then(|job| job_failure_warning(name, &job, &pods))),
             Err(error) => out.push(format!("Cannot determine whether job/{name} will fail: {error}.")),
         }
     }
@@ -31,26 +31,26 @@ pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<Strin
 }
 
 pub(super) fn names(pods: &[&TargetPod]) -> String {
-    text::list(pods.iter().map(|pod| &*pod.target.name), NAMED)
+    text::list(pods.iter().map(|pod| &*pod.target.name), MAX_NAMES)
 }
 
-fn sentences(pods: &[&TargetPod]) -> Vec<String> {
+fn pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
     let those = |is_meant: fn(&TargetPod) -> bool| {
         let meant = pods.iter().copied().filter(|pod| is_meant(pod)).collect::<Vec<_>>();
         (!meant.is_empty()).then(|| names(&meant))
     };
     let scratch =
-        those(|pod| !pod.scratch.is_empty()).map(|names| format!("The data in emptyDir volumes is lost: {names}."));
+        those(|pod| !pod.empty_dirs.is_empty()).map(|names| format!("The data in emptyDir volumes is lost: {names}."));
     let alone = those(|pod| pod.owner_uid.is_none())
         .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
     scratch.into_iter().chain(alone).collect()
 }
 
-fn end_of(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {
+fn job_failure_warning(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {
     let count = i64::try_from(pods.len()).unwrap_or(i64::MAX);
-    job.ends_without(count).then(|| {
-        let JobView { bears, failed, .. } = job;
+    job.fails_if_evicting(count).then(|| {
+        let JobView { backoff_limit, failed, .. } = job;
         let so_far = if *failed > 0 { format!(", {failed} failed before") } else { String::new() };
-        format!("job/{name} will fail (backoffLimit {bears}{so_far}): {}.", names(pods))
+        format!("job/{name} will fail (backoffLimit {backoff_limit}{so_far}): {}.", names(pods))
     })
 }

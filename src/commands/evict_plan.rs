@@ -3,30 +3,31 @@
 use serde_json::json;
 
 use super::document::show;
-use super::evict_choice::Chosen;
+use super::evict_choice::SelectedPods;
 use super::rollout::DryRun;
-use super::session::{Session, tell};
-use crate::cluster::budgets::Budgets;
+use super::session::{Session, write_stderr};
+use crate::cluster::budgets::PdbList;
 use crate::cluster::lifecycle::Lifecycle;
 use crate::cluster::{ClusterError, KubeLifecycle, WriteMode};
 use crate::core::eviction::event::{BudgetView, Mode};
-use crate::core::eviction::evictor::EvictAnswer;
+use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::order::{EVICTOR, Responder, in_order};
 use crate::error::CommandResult;
-use crate::render::table::{Column, Cut, Table};
+use crate::render::table::{Column, Table, TruncateAt};
 
 /// The evictor is every pod's last responder, so only `-o wide` lists it.
 const COLUMNS: &[Column] = &[
     Column::new("POD"),
     Column::wide("NODE"),
-    Column::filled("RESPONDERS"),
+    Column::non_empty("RESPONDERS"),
     Column::new("BUDGETS"),
-    Column::filled("ANSWER"),
+    Column::non_empty("ANSWER"),
 ];
 
 /// Truncation order for wide rows: the API server's message, responders, PDBs, then pod names.
-const CUTS: &[(usize, Cut)] = &[(4, Cut::End), (2, Cut::End), (3, Cut::End), (0, Cut::Middle)];
+const CUTS: &[(usize, TruncateAt)] =
+    &[(4, TruncateAt::End), (2, TruncateAt::End), (3, TruncateAt::End), (0, TruncateAt::Middle)];
 
 /// One pod of the plan.
 struct Row {
@@ -35,13 +36,13 @@ struct Row {
     /// The PDBs that select the pod, or the error from listing them.
     budgets: Result<Vec<BudgetView>, String>,
     /// The result of the server dry run, if any.
-    answer: Option<EvictAnswer>,
+    answer: Option<EvictResponse>,
 }
 
 pub(super) async fn print_plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
-    chosen: &Chosen,
+    chosen: &SelectedPods,
     mode: Mode,
     dry_run: DryRun,
 ) -> CommandResult {
@@ -49,7 +50,7 @@ pub(super) async fn print_plan(
     let plan = || json!({"kind": "EvictionPlan", "warnings": chosen.warnings, "pods": rows.iter().map(Row::json).collect::<Vec<_>>()});
     let text = |wide, columns| {
         if rows.is_empty() {
-            tell("no pod to evict\n");
+            write_stderr("no pod to evict\n");
             return String::new();
         }
         table(&rows, wide, columns)
@@ -60,12 +61,12 @@ pub(super) async fn print_plan(
 async fn rows(
     session: &Session,
     lifecycle: &KubeLifecycle,
-    chosen: &Chosen,
+    chosen: &SelectedPods,
     mode: Mode,
     dry_run: DryRun,
 ) -> Result<Vec<Row>, ClusterError> {
     let namespace = &session.connection.namespace;
-    let all = Budgets::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
+    let all = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
     let mut rows = Vec::new();
     for target in &chosen.targets {
         let Some(pod) = chosen.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
@@ -91,12 +92,12 @@ fn table(rows: &[Row], wide: bool, columns: usize) -> String {
 }
 
 impl Row {
-    fn answer_words(&self) -> String {
+    fn answer_text(&self) -> String {
         match &self.answer {
             None => String::new(),
-            Some(EvictAnswer::Accepted) => "would be deleted".to_owned(),
-            Some(EvictAnswer::Gone) => "is gone".to_owned(),
-            Some(EvictAnswer::Refused { message, .. } | EvictAnswer::Denied { message }) => message.clone(),
+            Some(EvictResponse::Accepted) => "would be deleted".to_owned(),
+            Some(EvictResponse::Gone) => "is gone".to_owned(),
+            Some(EvictResponse::Refused { message, .. } | EvictResponse::Denied { message }) => message.clone(),
         }
     }
 
@@ -107,17 +108,17 @@ impl Row {
         let is_tight = self.budgets.iter().flatten().any(|budget| budget.allowed <= 0);
         let answer = match &self.answer {
             // The BUDGETS column already explains the rejection.
-            Some(EvictAnswer::Refused { .. }) if is_tight && !wide => "blocked".to_owned(),
-            _ => or_dash(self.answer_words()),
+            Some(EvictResponse::Refused { .. }) if is_tight && !wide => "blocked".to_owned(),
+            _ => or_dash(self.answer_text()),
         };
-        [self.pod.target.name.to_string(), node, responders, self.budget_words(), answer]
+        [self.pod.target.name.to_string(), node, responders, self.budget_text(), answer]
     }
 
-    fn budget_words(&self) -> String {
+    fn budget_text(&self) -> String {
         let word = |budget: &BudgetView| {
-            let BudgetView { name, healthy, needed, allowed, trouble, .. } = budget;
-            if !trouble.is_empty() {
-                return format!("{name}: {trouble}");
+            let BudgetView { name, healthy, needed, allowed, sync_error, .. } = budget;
+            if !sync_error.is_empty() {
+                return format!("{name}: {sync_error}");
             }
             format!("{name}: {allowed} allowed, {healthy} healthy of {needed} needed")
         };
@@ -135,7 +136,7 @@ impl Row {
             "responders": self.responders,
             "budgets": self.budgets.as_ref().ok(),
             "budgetsUnknown": self.budgets.as_ref().err(),
-            "answer": self.answer.as_ref().map(|_| self.answer_words()),
+            "answer": self.answer.as_ref().map(|_| self.answer_text()),
         })
     }
 }
@@ -157,24 +158,24 @@ mod tests {
         name: &str,
         own: &[Responder],
         budgets: Result<Vec<BudgetView>, String>,
-        answer: Option<EvictAnswer>,
+        answer: Option<EvictResponse>,
     ) -> Row {
         let pod = TargetPod {
             target: Target { name: name.into(), uid: PodUid::new(name) },
             version: "1".into(),
             node: Some("node-a".into()),
             owner_uid: None,
-            keeper: None,
+            controller: None,
             job: None,
-            scratch: Vec::new(),
+            empty_dirs: Vec::new(),
             unschedulable: None,
             labels: BTreeMap::new(),
             ready: true,
-            ended: None,
+            terminated: None,
             deleting_at: None,
             has_finalizers: false,
             responders: own.to_vec(),
-            in_group: false,
+            has_scheduling_group: false,
         };
         Row { pod, responders: in_order(own), budgets, answer }
     }
@@ -188,7 +189,7 @@ mod tests {
         let names = ["web-7d4b9c6f5-abcde", "web-7d4b9c6f5-fghij"];
         let plain = names.map(|name| row(name, &[], Ok(vec![web()]), None));
         let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
-        let answer = Some(EvictAnswer::Refused { message, retry_after: None });
+        let answer = Some(EvictResponse::Refused { message, retry_after: None });
         let moves = Responder { name: "a.example.com/move".into(), priority: 1000 };
         let asked = [row(names[0], &[moves], Ok(vec![web()]), answer), row(names[1], &[], Ok(Vec::new()), None)];
         let unknown = [row(names[0], &[], Err("cannot list PodDisruptionBudgets: forbidden".to_owned()), None)];

@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use clap::{Args, ValueEnum};
 
 use super::flags::{KubeFlags, OutputFlags};
-use super::here;
-use super::history::kept;
-use super::proven::{leave_injected_out, proven, warn_if_unhealthy};
-use super::session::{Session, print, tell};
+use super::history::read_workload_record;
+use super::offline_load_context;
+use super::proven::{drop_injected_sidecars, validated_values, warn_if_unhealthy};
+use super::session::{Session, print, write_stderr};
 use super::wanted_args::SourceArgs;
 use super::workload_arg::parse;
-use crate::core::advice::Advice;
+use crate::core::advice::RecommenderOptions;
 use crate::core::exit::Exit;
 use crate::core::recommendation::Recommendation;
 use crate::core::revision::Revision;
 use crate::error::{CommandError, CommandResult};
-use crate::manifest::export::{Export, Others, Template, component, yaml};
-use crate::manifest::inject::{Wish, fit};
-use crate::source::Here;
-use crate::source::complaint::Fault;
+use crate::manifest::export::{Export, TemplateLayout, UnchangedContainers, component, yaml};
+use crate::manifest::inject::{Injection, fit_to_manifest};
+use crate::source::SourceScope;
+use crate::source::complaint::InputError;
 
 /// Print a recommendation as a patch or as values for your manifests
 ///
@@ -60,11 +60,11 @@ pub enum Format {
 }
 
 /// A recommendation with its header lines and template layout.
-struct Chosen {
+struct ExportItem {
     recommendation: Recommendation,
-    advice: Option<Advice>,
-    about: Vec<String>,
-    template: Option<Template>,
+    advice: Option<RecommenderOptions>,
+    header_lines: Vec<String>,
+    template: Option<TemplateLayout>,
 }
 
 pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
@@ -75,22 +75,22 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
     let session = if ask { Some(Session::open(kube, output, "export").await?) } else { None };
     let mut all = match &session {
         Some(session) if args.source.is_empty() => vec![validated(args, session).await?],
-        Some(session) => given(args, &session.here(), Some(session)).await?,
-        None => given(args, &here(kube)?, None).await?,
+        Some(session) => from_sources(args, &session.load_context(), Some(session)).await?,
+        None => from_sources(args, &offline_load_context(kube)?, None).await?,
     };
     if all.len() > 1 && !matches!(args.format, Format::Kustomize | Format::Ssa | Format::Recommendation) {
-        let sentence = format!("this format supports one recommendation, but {} were given", all.len());
-        return Err(CommandError::usage(sentence).hint("name the workload as TYPE/NAME"));
+        let message = format!("this format supports one recommendation, but {} were given", all.len());
+        return Err(CommandError::usage(message).hint("name the workload as TYPE/NAME"));
     }
     let replaces = matches!(args.format, Format::Kustomize | Format::Strategic | Format::Ssa);
     let mut workloads = all.iter().map(|one| &one.recommendation.workload);
     if let Some(workload) = workloads.find(|workload| replaces && !workload.kind.merges_containers()) {
-        let sentence = format!("in this format the patch would replace all containers of {workload}");
-        return Err(CommandError::usage(sentence).hint("--format=json6902 changes only the values"));
+        let message = format!("in this format the patch would replace all containers of {workload}");
+        return Err(CommandError::usage(message).hint("--format=json6902 changes only the values"));
     }
     for one in &mut all {
         if let (Some(session), true) = (&session, args.format != Format::Recommendation) {
-            leave_injected_out(session, &mut one.recommendation).await?;
+            drop_injected_sidecars(session, &mut one.recommendation).await?;
         }
         one.template = match (&args.manifest, &session) {
             // This format does not depend on the template.
@@ -101,49 +101,55 @@ pub async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         };
     }
     if args.format == Format::Kustomize && all.iter().any(|one| one.template.is_none()) {
-        tell("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
+        write_stderr("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
     }
     print(&text(args.format, &all, &paths))?;
     Ok(Exit::Done)
 }
 
-async fn given(args: &ExportArgs, here: &Here, session: Option<&Session>) -> CommandResult<Vec<Chosen>> {
+async fn from_sources(
+    args: &ExportArgs,
+    here: &SourceScope,
+    session: Option<&Session>,
+) -> CommandResult<Vec<ExportItem>> {
     let wanted = args.source.read(here, session).await?;
     let chosen = wanted.into_iter().map(|one| {
         let revision = Revision::of(&one.recommendation);
-        let about = vec![format!("{}: revision {revision} from {}", one.recommendation.workload, one.origin)];
-        Chosen { recommendation: one.recommendation, advice: one.advice, about, template: None }
+        let header_lines = vec![format!("{}: revision {revision} from {}", one.recommendation.workload, one.origin)];
+        ExportItem { recommendation: one.recommendation, advice: one.advice, header_lines, template: None }
     });
     Ok(chosen.collect())
 }
 
 /// The values of the last validated run.
-async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<Chosen> {
+async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<ExportItem> {
     if args.source.workload.is_empty() {
         return Err(CommandError::usage("name a workload, or a recommendation with -f or --set"));
     }
     let workload = parse(&args.source.workload, &session.connection.namespace)?;
-    let record = kept(session, &workload).await?.record;
-    let (recommendation, run) = proven(&workload, &record)?;
+    let record = read_workload_record(session, &workload).await?.record;
+    let (recommendation, run) = validated_values(&workload, &record)?;
     warn_if_unhealthy(session, &workload, &record).await;
     let when = run.at.strftime("%Y-%m-%d %H:%M:%SZ");
     let (number, revision) = (run.started.run, &run.started.revision);
-    let about = vec![format!("{workload}: revision {revision}, validated by run {number} of {} at {when}", run.by)];
-    Ok(Chosen { recommendation, advice: None, about, template: None })
+    let header_lines =
+        vec![format!("{workload}: revision {revision}, validated by run {number} of {} at {when}", run.by)];
+    Ok(ExportItem { recommendation, advice: None, header_lines, template: None })
 }
 
-fn from_file(file: &str, one: &mut Chosen, any_namespace: bool) -> CommandResult<Template> {
+fn from_file(file: &str, one: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
     let text = super::inject::read(file)?;
-    let wish = Wish { recommendation: &one.recommendation, any_namespace, advice: one.advice.as_ref() };
-    if let Some(fitted) = fit(&text, &wish).map_err(|fault| complaint(fault, file, &text))? {
+    let wish = Injection { recommendation: &one.recommendation, any_namespace, advice: one.advice.as_ref() };
+    if let Some(fitted) = fit_to_manifest(&text, &wish).map_err(|fault| diagnostic(fault, file, &text))? {
         one.recommendation = fitted;
     }
     let recommendation = &one.recommendation;
-    let found = Template::find(&text, recommendation, any_namespace).map_err(|fault| complaint(fault, file, &text))?;
+    let found =
+        TemplateLayout::find(&text, recommendation, any_namespace).map_err(|fault| diagnostic(fault, file, &text))?;
     found.ok_or_else(|| CommandError::usage(format!("{file} has no manifest of {}", recommendation.workload)))
 }
 
-async fn from_cluster(session: &Session, recommendation: &Recommendation) -> CommandResult<Template> {
+async fn from_cluster(session: &Session, recommendation: &Recommendation) -> CommandResult<TemplateLayout> {
     let workload = &recommendation.workload;
     let text = session.cluster.manifest(workload).await?;
     let text = text.ok_or_else(|| {
@@ -151,11 +157,14 @@ async fn from_cluster(session: &Session, recommendation: &Recommendation) -> Com
             .hint("pass --manifest FILE to read a file instead")
     })?;
     // A position in a single line of JSON is not useful.
-    let found = Template::find(&text, recommendation, false).map_err(|fault| CommandError::refused(fault.text))?;
-    found.ok_or_else(|| CommandError::say(Exit::Unexpected, format!("the API server did not return {workload}")))
+    let found =
+        TemplateLayout::find(&text, recommendation, false).map_err(|fault| CommandError::refused(fault.text))?;
+    found.ok_or_else(|| {
+        CommandError::from_message(Exit::Unexpected, format!("the API server did not return {workload}"))
+    })
 }
 
-pub fn complaint(fault: Fault, name: &str, text: &str) -> CommandError {
+pub fn diagnostic(fault: InputError, name: &str, text: &str) -> CommandError {
     crate::source::SourceError::from(Box::new(fault.in_source(name, text))).into()
 }
 
@@ -171,17 +180,17 @@ pub fn values_paths(given: &[String]) -> CommandResult<BTreeMap<String, String>>
     given.iter().map(read).collect()
 }
 
-fn text(format: Format, all: &[Chosen], paths: &BTreeMap<String, String>) -> String {
+fn text(format: Format, all: &[ExportItem], paths: &BTreeMap<String, String>) -> String {
     let exports = all.iter().map(|one| Export {
         recommendation: &one.recommendation,
         template: one.template.as_ref(),
-        about: &one.about,
+        header_lines: &one.header_lines,
     });
     let exports = exports.collect::<Vec<_>>();
     if format == Format::Kustomize {
         let usage = "Save this as kustomization.yaml in a directory, and list that directory under components:.";
-        let about = exports.iter().flat_map(|export| export.about.to_vec()).collect::<Vec<_>>();
-        let heads = exports.first().map(|first| Export { about: &about, ..*first }.head(usage));
+        let about = exports.iter().flat_map(|export| export.header_lines.to_vec()).collect::<Vec<_>>();
+        let heads = exports.first().map(|first| Export { header_lines: &about, ..*first }.header(usage));
         return heads.unwrap_or_default() + &yaml(&component(&exports));
     }
     let texts = exports.iter().map(|export| {
@@ -192,17 +201,18 @@ fn text(format: Format, all: &[Chosen], paths: &BTreeMap<String, String>) -> Str
                 (format!("{on} --type json --patch-file FILE"), export.operations(template))
             }
             (Format::HelmValues, _) => ("helm upgrade … --values FILE".to_owned(), export.values(paths)),
-            (Format::Ssa, _) => {
-                ("kubectl apply --server-side --force-conflicts -f FILE".to_owned(), export.object(Others::Silent))
-            }
+            (Format::Ssa, _) => (
+                "kubectl apply --server-side --force-conflicts -f FILE".to_owned(),
+                export.object(UnchangedContainers::Omitted),
+            ),
             (Format::Recommendation, _) => {
                 ("kubectl kapr inject -f MANIFEST --recommendation FILE".to_owned(), export.document())
             }
             (Format::Strategic | Format::Kustomize | Format::Json6902, _) => {
-                (format!("{on} --patch-file FILE"), export.object(Others::Silent))
+                (format!("{on} --patch-file FILE"), export.object(UnchangedContainers::Omitted))
             }
         };
-        export.head(&usage) + &yaml(&value)
+        export.header(&usage) + &yaml(&value)
     });
     texts.collect::<Vec<_>>().join("---\n")
 }

@@ -31,16 +31,18 @@ const VERBS: &[(&str, &str)] = &[
 ];
 
 /// The read-only `kubectl rollout` subcommands, which are top-level commands in kapr.
-const SHOWN: [&str; 2] = ["status", "history"];
+const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
 
 /// Rewrites `rollout status …` to `status …`, and likewise for `history`. `None` if that does not apply.
 pub fn without_rollout(words: &[OsString], read: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
     let is_meant = match read.map(|cli| &cli.command) {
-        Ok(Command::Rollout(args)) => args.wanted.source.workload.first().is_some_and(|word| SHOWN.contains(&&**word)),
+        Ok(Command::Rollout(args)) => {
+            args.wanted.source.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
+        }
         Ok(_) => false,
         Err(_) => true,
     };
-    let is_pair = |pair: &[OsString]| pair[0] == "rollout" && SHOWN.iter().any(|verb| pair[1] == **verb);
+    let is_pair = |pair: &[OsString]| pair[0] == "rollout" && ROLLOUT_ALIASES.iter().any(|verb| pair[1] == **verb);
     let at = words.windows(2).position(is_pair).filter(|_| is_meant)?;
     Some([&words[..at], &words[at + 1..]].concat())
 }

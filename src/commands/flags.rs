@@ -15,9 +15,9 @@ use crate::cluster::connect::{ConnectOptions, Impersonation};
 use crate::render::mode::{ColorFlag, ProgressFlag};
 
 /// Resets the help heading, which clap otherwise carries over, so that common flags appear under "Options".
-pub const OWN: Resettable<Str> = Resettable::Reset;
+pub const DEFAULT_HEADING: Resettable<Str> = Resettable::Reset;
 /// Sorts global flags after a command's own.
-const LATE: usize = 100;
+const GLOBAL_DISPLAY_ORDER: usize = 100;
 
 // kubectl's connection flags, accepted before or after the subcommand. `-h` shows only --namespace. This is not a doc
 // comment, because clap would use it as the help text of the command that flattens it.
@@ -40,7 +40,7 @@ pub struct KubeFlags {
     #[arg(long, global = true, hide_short_help = true, value_name = "NAME", add = ArgValueCandidates::new(candidates::users))]
     pub user: Option<String>,
     /// The namespace, if not that of the context
-    #[arg(short, long, global = true, display_order = LATE, help_heading = OWN, value_name = "NAME", add = ArgValueCandidates::new(candidates::namespaces))]
+    #[arg(short, long, global = true, display_order = GLOBAL_DISPLAY_ORDER, help_heading = DEFAULT_HEADING, value_name = "NAME", add = ArgValueCandidates::new(candidates::namespaces))]
     pub namespace: Option<String>,
     /// The address and port of the Kubernetes API server
     #[arg(short, long, global = true, hide_short_help = true, value_name = "URL")]
@@ -125,7 +125,7 @@ impl KubeFlags {
 #[command(next_help_heading = "Output options")]
 pub struct OutputFlags {
     /// Output format. One of: (table, wide, json, yaml, name, jsonpath=TEMPLATE)
-    #[arg(short, long, global = true, display_order = LATE, help_heading = OWN, hide_default_value = true, value_name = "FORMAT", default_value = "table")]
+    #[arg(short, long, global = true, display_order = GLOBAL_DISPLAY_ORDER, help_heading = DEFAULT_HEADING, hide_default_value = true, value_name = "FORMAT", default_value = "table")]
     pub output: OutputFormat,
     /// When to use colours
     #[arg(long, global = true, hide_short_help = true, value_name = "WHEN", value_parser = one_of(&ColorFlag::ALL), default_value = "auto")]

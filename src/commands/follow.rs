@@ -3,20 +3,20 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use super::conduct::{Beside, Running};
+use super::conduct::{BackgroundTask, RunHandle};
 use super::rollout::RolloutArgs;
 use super::session::Session;
-use crate::core::before::Decided;
+use crate::core::before::RunSpec;
 use crate::core::exit::Exit;
 use crate::core::rollout::observation::Command;
-use crate::engine::before::Depth;
+use crate::engine::before::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
 
 /// The polling interval. Recommenders write at most once a minute.
-const EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A recommendation that is newer than the one being rolled out.
-type Newer = Mutex<Option<Decided>>;
+type NewerRecommendation = Mutex<Option<RunSpec>>;
 
 /// Rejects sources that cannot change or cannot be read twice.
 pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
@@ -25,18 +25,18 @@ pub fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandR
         return Err(CommandError::usage("--follow requires a source that can change: a file, a URL, or --from"));
     }
     if recommendations != 1 {
-        let sentence = format!("--follow requires one workload, but there are recommendations for {recommendations}");
-        return Err(CommandError::usage(sentence).hint("name it as TYPE/NAME"));
+        let message = format!("--follow requires one workload, but there are recommendations for {recommendations}");
+        return Err(CommandError::usage(message).hint("name it as TYPE/NAME"));
     }
     Ok(())
 }
 
 /// Returns once the source has changed and the run has been told to stop.
-async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer: &Newer, run: Running) {
+async fn follow(args: &RolloutArgs, session: &Session, current: &RunSpec, newer: &NewerRecommendation, run: RunHandle) {
     let mut last_error = String::new();
     loop {
-        tokio::time::sleep(EVERY).await;
-        match look(args, session, current).await {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        match poll_source(args, session, current).await {
             Ok(None) => last_error.clear(),
             Ok(Some(next)) => {
                 let (origin, revision) = (&next.origin, next.revision());
@@ -58,7 +58,7 @@ async fn follow(args: &RolloutArgs, session: &Session, current: &Decided, newer:
 }
 
 /// The workload's recommendation, if it has changed and passes preflight.
-async fn look(args: &RolloutArgs, session: &Session, current: &Decided) -> CommandResult<Option<Decided>> {
+async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -> CommandResult<Option<RunSpec>> {
     // No prompt may interrupt the run.
     let mut args = RolloutArgs { yes: true, ..args.clone() };
     args.wanted.source.quiet = true;
@@ -67,22 +67,22 @@ async fn look(args: &RolloutArgs, session: &Session, current: &Decided) -> Comma
     let next = all.into_iter().find(|one| one.recommendation.workload == *workload);
     let Some(next) = next.filter(|next| next.recommendation != current.recommendation) else { return Ok(None) };
     // Do not stop a healthy run for a recommendation that would be rejected.
-    let facts = session.before().ask(&next, Depth::Run).await?;
-    match facts.objections(&next).into_iter().next() {
+    let facts = session.preflight().check(&next, PreflightDepth::Run).await?;
+    match facts.errors(&next).into_iter().next() {
         Some(first) => Err(first.into()),
         None => Ok(Some(next)),
     }
 }
 
 /// Starts a new run whenever the source changes during the current one. The first confirmation covers all of them.
-pub async fn run(args: &RolloutArgs, session: &Session, mut spec: Decided) -> CommandResult {
+pub async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec) -> CommandResult {
     let mut args = args.clone();
     loop {
-        let newer = Newer::default();
-        let poll: Beside<'_> = Box::new(|run| Box::pin(follow(&args, session, &spec, &newer, run)));
+        let newer = NewerRecommendation::default();
+        let poll: BackgroundTask<'_> = Box::new(|run| Box::pin(follow(&args, session, &spec, &newer, run)));
         let exit = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await?;
         match newer.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner) {
-            Some(next) if matches!(exit, Exit::Done | Exit::DoneExcept | Exit::HeldByAnother) => spec = next,
+            Some(next) if matches!(exit, Exit::Done | Exit::PartiallyDone | Exit::LeaseHeld) => spec = next,
             _ => return Ok(exit),
         }
         args.yes = true;

@@ -4,19 +4,19 @@ use super::flags::{JSONPATH, OutputFormat};
 use crate::error::{CommandError, CommandResult};
 
 /// Formats of mutating commands, which stream events.
-const WORK: &[&str] = &["table", "wide", "json"];
+const STREAMING: &[&str] = &["table", "wide", "json"];
 /// Formats of commands that print one document.
 const DOCUMENT: &[&str] = &["table", "wide", "json", "yaml", JSONPATH];
 
 /// Formats by command path. Commands that are not listed ignore `-o`.
 const FORMATS: &[(&str, &[&str])] = &[
-    ("rollout", WORK),
-    ("resume", WORK),
-    ("rollback", WORK),
-    ("abort", WORK),
-    ("evict", WORK),
-    ("respond", WORK),
-    ("demo", WORK),
+    ("rollout", STREAMING),
+    ("resume", STREAMING),
+    ("rollback", STREAMING),
+    ("abort", STREAMING),
+    ("evict", STREAMING),
+    ("respond", STREAMING),
+    ("demo", STREAMING),
     ("adopt", &["table", "json"]),
     ("plan", DOCUMENT),
     ("status", &["table", "wide", "json", "yaml", "name", JSONPATH]),

@@ -9,7 +9,7 @@ use super::formats;
 const PAGE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
 /// The flags that `-h` shows for commands with too many for one screen. `--help` shows all.
-const DAILY: &[(&str, &[&str])] = &[
+const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
     ("rollout", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "yes", "dry_run", OUTPUT]),
     ("plan", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "exit_code", OUTPUT]),
     ("job", &["workload", "filename", "set", "image", "parallel", "max_failed", "steps", "analyze", "timeout", OUTPUT]),
@@ -19,17 +19,17 @@ const DAILY: &[(&str, &[&str])] = &[
 const OUTPUT: &str = "output";
 
 /// Applies the help layout to every subcommand.
-pub fn shaped(command: Command) -> Command {
+pub fn with_help_layout(command: Command) -> Command {
     let output = command.get_arguments().find(|arg| arg.get_id() == OUTPUT).cloned();
     command.mut_subcommands(|subcommand| {
         let path = subcommand.get_name().to_owned();
-        shape(subcommand, &path, output.as_ref())
+        apply_layout(subcommand, &path, output.as_ref())
     })
 }
 
-fn shape(command: Command, path: &str, output: Option<&Arg>) -> Command {
-    let mut command = examples_first(command).help_template(PAGE).args(output.map(|arg| of_command(arg, path)));
-    if let Some((_, short_flags)) = DAILY.iter().find(|(name, _)| *name == path) {
+fn apply_layout(command: Command, path: &str, output: Option<&Arg>) -> Command {
+    let mut command = examples_first(command).help_template(PAGE).args(output.map(|arg| output_flag(arg, path)));
+    if let Some((_, short_flags)) = SHORT_HELP_FLAGS.iter().find(|(name, _)| *name == path) {
         command = command.mut_args(|arg| {
             let is_rare = !short_flags.contains(&arg.get_id().as_str());
             arg.hide_short_help(is_rare)
@@ -37,12 +37,12 @@ fn shape(command: Command, path: &str, output: Option<&Arg>) -> Command {
     }
     command.mut_subcommands(|subcommand| {
         let path = format!("{path} {}", subcommand.get_name());
-        shape(subcommand, &path, output)
+        apply_layout(subcommand, &path, output)
     })
 }
 
 /// A copy of `-o` that lists this command's formats. It overrides the global flag.
-fn of_command(output: &Arg, path: &str) -> Arg {
+fn output_flag(output: &Arg, path: &str) -> Arg {
     let formats = formats::of(path);
     output.clone().hide(formats.is_empty()).help(format!("Format: {}", formats.join(", ")))
 }

@@ -8,19 +8,19 @@ use clap::Args;
 use super::document::show;
 use super::fleet::ContextsArg;
 use super::formats;
-use super::session::{Session, tell, warn};
-use super::status::{listed, none_recorded, not_found};
+use super::session::{Session, warn, write_stderr};
+use super::status::{list_records, none_recorded, not_found};
 use super::workload_arg::OptionalWorkloadArg;
 use crate::clock::Clock;
-use crate::core::history::chapters;
+use crate::core::history::history_entries;
 use crate::core::journal::Record;
-use crate::core::status::Operator;
+use crate::core::status::LeaseHolder;
 use crate::core::workload::WorkloadRef;
-use crate::engine::at_work;
+use crate::engine::lease_holder;
 use crate::error::{CommandError, CommandResult};
 use crate::render::history_view;
-use crate::render::status_list::Listed;
-use crate::store::{Store, Subject, Version};
+use crate::render::status_list::StatusRow;
+use crate::store::{RecordOwner, Store, Version};
 
 /// Show the runs of a workload: what changed, who ran it, when, why, and the outcome
 ///
@@ -41,14 +41,14 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "history")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         return if args.run.is_none() {
-            of_all(session).await
+            list_all_runs(session).await
         } else {
             Err(CommandError::usage("--run requires a workload: specify TYPE/NAME"))
         };
     };
-    let Kept { record, operator } = kept(session, &reference).await?;
+    let WorkloadRecord { record, holder } = read_workload_record(session, &reference).await?;
     let now = session.clock.now();
-    let mut chapters = chapters(&record, &operator, now);
+    let mut chapters = history_entries(&record, &holder, now);
     if let Some(number) = args.run {
         let known = chapters.iter().map(|chapter| chapter.summary.started.run.to_string()).collect::<Vec<_>>();
         chapters.retain(|chapter| chapter.summary.started.run == number);
@@ -63,7 +63,7 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     }
     let table = |wide: bool, columns| match (args.run, chapters.first()) {
         (_, None) => {
-            tell(&format!("no run of {reference} is recorded\n"));
+            write_stderr(&format!("no run of {reference} is recorded\n"));
             String::new()
         }
         (Some(_), Some(one)) => {
@@ -76,12 +76,12 @@ pub async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
 }
 
 /// Lists every run in the namespace. An unreadable record only causes a warning.
-async fn of_all(session: &Session) -> CommandResult {
+async fn list_all_runs(session: &Session) -> CommandResult {
     let (now, mut records, mut all) = (session.clock.now(), BTreeMap::new(), Vec::new());
-    for Listed { workload, record, operator, .. } in listed(session, false).await? {
+    for StatusRow { workload, record, holder, .. } in list_records(session, false).await? {
         match record {
             Ok(record) => {
-                let chapters = chapters(&record, &operator, now);
+                let chapters = history_entries(&record, &holder, now);
                 all.extend(chapters.into_iter().map(|chapter| (workload.clone(), chapter)));
                 records.insert(workload, record);
             }
@@ -92,7 +92,7 @@ async fn of_all(session: &Session) -> CommandResult {
     let context = session.connection.context.as_deref();
     let table = |wide, columns| {
         if all.is_empty() {
-            tell(&format!("{}\n", none_recorded(session, false)));
+            write_stderr(&format!("{}\n", none_recorded(session, false)));
             return String::new();
         }
         history_view::table_of_all(&all, wide, columns, now)
@@ -101,25 +101,25 @@ async fn of_all(session: &Session) -> CommandResult {
 }
 
 /// The record and lease holder of a workload, which may have been deleted.
-pub struct Kept {
+pub struct WorkloadRecord {
     pub record: Record,
-    pub operator: Operator,
+    pub holder: LeaseHolder,
 }
 
 /// Reads the record, with a notice if its workload was deleted. Fails if neither exists.
-pub async fn kept(session: &Session, reference: &WorkloadRef) -> CommandResult<Kept> {
+pub async fn read_workload_record(session: &Session, reference: &WorkloadRef) -> CommandResult<WorkloadRecord> {
     let Some(workload) = session.find(reference).await? else {
         let records = session.store.list(Some(&reference.namespace)).await?;
         let left = records.into_iter().find(|(subject, _)| subject.workload == *reference);
         let Some((_, stored)) = left else { return Err(not_found(session, reference).await) };
-        tell(&format!("{reference} was deleted; showing its remaining record\n"));
-        return Ok(Kept { record: stored?.record, operator: Operator::Nobody });
+        write_stderr(&format!("{reference} was deleted; showing its remaining record\n"));
+        return Ok(WorkloadRecord { record: stored?.record, holder: LeaseHolder::Vacant });
     };
-    let subject = Subject::of(&workload);
+    let subject = RecordOwner::of(&workload);
     let stored = session.store.read(&subject).await?;
     if matches!(stored.version, Version::Foreign { .. }) {
-        tell(&format!("ignoring the record of an earlier {reference} that was deleted\n"));
+        write_stderr(&format!("ignoring the record of an earlier {reference} that was deleted\n"));
     }
-    let operator = at_work(session.store.read_lease(&subject).await, session.clock.now());
-    Ok(Kept { record: stored.record, operator })
+    let holder = lease_holder(session.store.read_lease(&subject).await, session.clock.now());
+    Ok(WorkloadRecord { record: stored.record, holder })
 }

@@ -6,19 +6,19 @@ use std::io::{self, Read};
 
 use clap::Args;
 
-use super::export::complaint;
+use super::export::diagnostic;
 use super::flags::{KubeFlags, OutputFlags};
-use super::here;
-use super::proven::{proven, warn_if_unhealthy};
-use super::session::{Session, print, tell};
+use super::offline_load_context;
+use super::proven::{validated_values, warn_if_unhealthy};
+use super::session::{Session, print, write_stderr};
 use super::wanted_args::SourceArgs;
-use crate::core::advice::Advice;
+use crate::core::advice::RecommenderOptions;
 use crate::core::exit::Exit;
 use crate::core::policy::PolicyPatch;
 use crate::error::{CommandError, CommandResult};
-use crate::manifest::inject::{Injected, LeftOut, Wish, inject, is_function_input, workload_refs};
+use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
 use crate::source::text::decode;
-use crate::source::{Origin, SourceError, Wanted, document};
+use crate::source::{LoadedRecommendation, Origin, SourceError, document};
 use crate::store::Store as _;
 
 /// Write recommended values into manifests, in a pipe
@@ -55,7 +55,7 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
     if args.filename.iter().chain(&args.recommendation).filter(|file| *file == "-").count() > 1 {
         return Err(CommandError::usage("standard input can be read once: pass - for only one file"));
     }
-    let here = here(kube)?;
+    let here = offline_load_context(kube)?;
     let source = SourceArgs {
         workload: args.workload.clone(),
         filename: args.recommendation.clone(),
@@ -69,27 +69,27 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
     let wanted = match texts.first() {
         _ if args.proven => {
             let session = Session::open(kube, output, "inject").await?;
-            proven_for(texts.iter().map(|(_, text)| text.as_str()), &session).await?
+            validated_for(texts.iter().map(|(_, text)| text.as_str()), &session).await?
         }
-        Some((name, text)) if given.is_empty() => configured(name, text, &here.namespace)?,
+        Some((name, text)) if given.is_empty() => from_function_config(name, text, &here.namespace)?,
         _ => given,
     };
-    let injections = wanted.iter().map(|one| Wish {
+    let injections = wanted.iter().map(|one| Injection {
         recommendation: &one.recommendation,
-        any_namespace: !one.namespaced && !here.is_given,
+        any_namespace: !one.namespaced && !here.is_explicit,
         advice: one.advice.as_ref(),
     });
     let injections = injections.collect::<Vec<_>>();
     let (mut out, mut notes, mut found) = (String::new(), String::new(), vec![false; injections.len()]);
     let inject =
-        |(name, text): &(&str, String)| inject(text, &injections).map_err(|fault| complaint(fault, name, text));
+        |(name, text): &(&str, String)| inject(text, &injections).map_err(|fault| diagnostic(fault, name, text));
     let all = texts.iter().map(inject).collect::<CommandResult<Vec<_>>>()?;
     // A recommender's output may not apply at all; explicit values that apply nowhere are an error.
     let is_refused =
-        args.strict || all.iter().all(|one| one.taken == 0) && wanted.iter().any(|one| one.advice.is_none());
+        args.strict || all.iter().all(|one| one.applied == 0) && wanted.iter().any(|one| one.advice.is_none());
     for ((name, text), injected) in texts.iter().zip(all) {
-        if let Some(first) = injected.left_out.first().filter(|_| is_refused) {
-            return Err(complaint(first.why.clone(), name, text));
+        if let Some(first) = injected.skipped.first().filter(|_| is_refused) {
+            return Err(diagnostic(first.reason.clone(), name, text));
         }
         append(&mut out, &injected.text);
         notes.push_str(&summary(&injected, name));
@@ -103,12 +103,15 @@ pub async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> C
         let _ = writeln!(notes, "Warning: there is no manifest of {workload}{place}");
     }
     let is_known = !wanted.is_empty() && notes.is_empty();
-    tell(if is_known { "nothing to change: the manifests already have these values\n" } else { &notes });
+    write_stderr(if is_known { "nothing to change: the manifests already have these values\n" } else { &notes });
     Ok(Exit::Done)
 }
 
 /// The validated values of the workloads in these texts. The session's namespace is the default.
-async fn proven_for(texts: impl Iterator<Item = &str>, session: &Session) -> CommandResult<Vec<Wanted>> {
+async fn validated_for(
+    texts: impl Iterator<Item = &str>,
+    session: &Session,
+) -> CommandResult<Vec<LoadedRecommendation>> {
     let ours = &session.connection.namespace;
     // Invalid YAML is reported later, by the injection.
     let workloads = texts.flat_map(|text| workload_refs(text, ours).unwrap_or_default()).collect::<BTreeSet<_>>();
@@ -122,21 +125,21 @@ async fn proven_for(texts: impl Iterator<Item = &str>, session: &Session) -> Com
             if record.validated().is_none() {
                 continue;
             }
-            let (recommendation, run) = proven(&subject.workload, &record)?;
+            let (recommendation, run) = validated_values(&subject.workload, &record)?;
             warn_if_unhealthy(session, &subject.workload, &record).await;
             let source = format!("run {} of {}", run.started.run, subject.workload);
-            wanted.push(Wanted {
+            wanted.push(LoadedRecommendation {
                 recommendation,
                 policy: PolicyPatch::default(),
                 origin: Origin { source, document: None, line: None },
                 namespaced: true,
                 // Skip and report injected sidecars instead of failing.
-                advice: Some(Advice::default()),
+                advice: Some(RecommenderOptions::default()),
             });
         }
     }
     if wanted.is_empty() {
-        tell("no workload of these manifests has a validated run\n");
+        write_stderr("no workload of these manifests has a validated run\n");
     }
     Ok(wanted)
 }
@@ -152,7 +155,7 @@ fn append(out: &mut String, text: &str) {
 }
 
 /// The recommendation in the `functionConfig` of a KRM function's input.
-fn configured(name: &str, text: &str, namespace: &str) -> CommandResult<Vec<Wanted>> {
+fn from_function_config(name: &str, text: &str, namespace: &str) -> CommandResult<Vec<LoadedRecommendation>> {
     if is_function_input(text) {
         let config = document::read_function_config(name, text, namespace);
         if let Some(config) = config.map_err(|error| SourceError::from(Box::new(error)))? {
@@ -184,11 +187,11 @@ pub fn read(file: &str) -> CommandResult<String> {
 fn summary(injected: &Injected, file: &str) -> String {
     let mut text = String::new();
     for change in &injected.changes {
-        let _ = writeln!(text, "{} {}: {}", change.workload, change.container, change.words());
+        let _ = writeln!(text, "{} {}: {}", change.workload, change.container, change.describe());
     }
-    for LeftOut { workload, container, why } in &injected.left_out {
-        let line = why.place.map_or_else(String::new, |place| format!(" (line {} of {file})", place.line));
-        let _ = writeln!(text, "Warning: {workload} {container} is left out: {}{line}", why.text);
+    for SkippedContainer { workload, container, reason } in &injected.skipped {
+        let line = reason.place.map_or_else(String::new, |place| format!(" (line {} of {file})", place.line));
+        let _ = writeln!(text, "Warning: {workload} {container} is left out: {}{line}", reason.text);
     }
     text
 }

@@ -9,14 +9,14 @@ use super::fleet;
 use super::formats;
 use super::pipeline::Clusters;
 use super::rollout::RolloutArgs;
-use super::session::{Session, print, tell, warn};
-use super::wanted_args::WantedArgs;
-use crate::cluster::rights::{Purpose, Right, grant_yaml, rights_for};
-use crate::core::before::Decided;
+use super::session::{Session, print, warn, write_stderr};
+use super::wanted_args::RecommendationArgs;
+use crate::cluster::rights::{Permission, RbacFeature, grant_yaml, permissions_for};
+use crate::core::before::RunSpec;
 use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};
 use crate::core::persist::Persist;
-use crate::core::recommendation::is_name;
+use crate::core::recommendation::is_valid_name;
 use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::Export;
@@ -31,21 +31,21 @@ use crate::manifest::job::FleetJob;
 #[command(after_help = super::examples::JOB)]
 pub struct JobArgs {
     #[command(flatten)]
-    pub wanted: WantedArgs,
+    pub wanted: RecommendationArgs,
     /// The number of workloads to process concurrently; auto is a tenth of them
-    #[arg(long, help_heading = super::flags::OWN, value_name = "N|auto", default_value = "auto")]
+    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,
     /// End the Job once more workloads than this have failed; refused and partially resized ones count too
-    #[arg(long, help_heading = super::flags::OWN, value_name = "N|P%", default_value = "0")]
+    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "N|P%", default_value = "0")]
     pub max_failed: MaxFailed,
     /// A kapr image that the nodes can pull (release/image builds one)
-    #[arg(long, help_heading = super::flags::OWN, value_name = "IMAGE", default_value = concat!("kubectl-kapr:", env!("CARGO_PKG_VERSION")))]
+    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "IMAGE", default_value = concat!("kubectl-kapr:", env!("CARGO_PKG_VERSION")))]
     pub image: String,
     /// The name of the Job; by default it is derived from the recommendations and flags
-    #[arg(long, help_heading = super::flags::OWN, value_name = "NAME")]
+    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "NAME")]
     pub name: Option<String>,
     /// A reason to store with each run
-    #[arg(long, help_heading = super::flags::OWN, value_name = "TEXT")]
+    #[arg(long, help_heading = super::flags::DEFAULT_HEADING, value_name = "TEXT")]
     pub reason: Option<String>,
 }
 
@@ -53,9 +53,9 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let clusters = Clusters::single(session);
     let session = &clusters.sessions[0];
     formats::expect(&session.output.output, "job")?;
-    if let Some(name) = args.name.as_ref().filter(|name| !is_name(name, 52) || name.contains('.')) {
-        let sentence = format!("--name {name:?}: lower-case letters, digits and '-' only, at most 52 characters");
-        return Err(CommandError::usage(sentence));
+    if let Some(name) = args.name.as_ref().filter(|name| !is_valid_name(name, 52) || name.contains('.')) {
+        let message = format!("--name {name:?}: lower-case letters, digits and '-' only, at most 52 characters");
+        return Err(CommandError::usage(message));
     }
     let rollout = RolloutArgs { wanted: args.wanted.clone(), ..RolloutArgs::default() };
     let (all, left_out) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
@@ -87,45 +87,45 @@ pub async fn run(args: &JobArgs, session: Session) -> CommandResult {
         args.image
     );
     let account = format!("system:serviceaccount:{}:{name}", job.namespace);
-    print(&format!("{about}{}---\n{}", grants(&all, &account), job.yaml()))?;
+    print(&format!("{about}{}---\n{}", rbac_yaml(&all, &account), job.yaml()))?;
     if !args.image.contains('/') {
-        tell(&format!("Note: the nodes need the image {}; --image names one in your registry\n", args.image));
+        write_stderr(&format!("Note: the nodes need the image {}; --image names one in your registry\n", args.image));
     }
     Ok(Exit::Done)
 }
 
 /// A Recommendation document with all of its settings.
-fn document(decided: &Decided) -> CommandResult<serde_json::Value> {
-    let (policy, workload) = (&decided.policy, &decided.recommendation.workload);
-    if policy.queries_prometheus() && policy.analysis.prometheus.is_bound_here() {
-        let sentence =
+fn document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
+    let (policy, workload) = (&spec.policy, &spec.recommendation.workload);
+    if policy.queries_prometheus() && policy.analysis.prometheus.needs_local_credentials() {
+        let message =
             format!("{workload}: the Prometheus settings use local files or passwords, which a Job does not have");
-        return Err(CommandError::refused(sentence).hint("--prometheus-service connects through the API server"));
+        return Err(CommandError::refused(message).hint("--prometheus-service connects through the API server"));
     }
-    let mut document = Export { recommendation: &decided.recommendation, template: None, about: &[] }.document();
+    let mut document = Export { recommendation: &spec.recommendation, template: None, header_lines: &[] }.document();
     document["spec"]["policy"] =
         serde_json::to_value(policy.redacted()).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     Ok(document)
 }
 
 /// The minimal RBAC objects for these runs.
-fn grants(all: &[Decided], account: &str) -> String {
-    let purposes_of = |decided: &Decided| {
-        let policy = &decided.policy;
-        let mut purposes = vec![Purpose::Rollout];
+fn rbac_yaml(all: &[RunSpec], account: &str) -> String {
+    let purposes_of = |spec: &RunSpec| {
+        let policy = &spec.policy;
+        let mut purposes = vec![RbacFeature::Rollout];
         let evicts = policy.evicts() || policy.verify_startup == Some(StartupMode::Replace);
-        purposes.extend(evicts.then_some(Purpose::Evict));
-        purposes.extend(policy.verify_startup.map(|_| Purpose::VerifyStartup));
+        purposes.extend(evicts.then_some(RbacFeature::Evict));
+        purposes.extend(policy.verify_startup.map(|_| RbacFeature::VerifyStartup));
         purposes.extend(match policy.persist {
             Persist::None => None,
-            Persist::Adopt => Some(Purpose::Adopt),
-            Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => Some(Purpose::Persist),
+            Persist::Adopt => Some(RbacFeature::Adopt),
+            Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => Some(RbacFeature::Persist),
         });
         purposes
     };
-    let rights = |purposes: BTreeSet<Purpose>, namespaced: bool| {
-        let rights = purposes.into_iter().flat_map(rights_for).filter(|right| right.namespaced == namespaced);
-        rights.collect::<Vec<Right>>()
+    let rights = |purposes: BTreeSet<RbacFeature>, namespaced: bool| {
+        let rights = purposes.into_iter().flat_map(permissions_for).filter(|right| right.namespaced == namespaced);
+        rights.collect::<Vec<Permission>>()
     };
     let mut documents = Vec::new();
     let namespaces = all.iter().map(|one| one.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
@@ -136,7 +136,7 @@ fn grants(all: &[Decided], account: &str) -> String {
     let services = all.iter().filter(|one| one.policy.queries_prometheus());
     let services = services.filter_map(|one| Some(one.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
     for namespace in services.collect::<BTreeSet<_>>() {
-        documents.push(grant_yaml(&rights_for(Purpose::Analyze), namespace, account));
+        documents.push(grant_yaml(&permissions_for(RbacFeature::Analyze), namespace, account));
     }
     documents.push(grant_yaml(&rights(all.iter().flat_map(purposes_of).collect(), false), "", account));
     documents.join("---\n")

@@ -72,7 +72,7 @@ use self::session::Session;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
-use crate::source::Here;
+use crate::source::SourceScope;
 
 /// Resize running pods in place as a canary, then keep the validated values or roll back
 #[derive(Parser, Debug)]
@@ -129,7 +129,7 @@ pub enum Command {
 
 impl Cli {
     /// Whether the command prints a JSON event stream, which must end with an event even on error.
-    pub fn tells_events(&self) -> bool {
+    pub fn streams_events(&self) -> bool {
         let is_work = matches!(
             self.command,
             Command::Rollout(_)
@@ -158,7 +158,7 @@ impl Command {
 
 /// The command tree with its help, for parsing, completion and the generated reference.
 pub fn command() -> clap::Command {
-    help::shaped(Cli::command())
+    help::with_help_layout(Cli::command())
 }
 
 /// Parses a command line that starts with the program name.
@@ -186,9 +186,9 @@ pub async fn run(cli: Cli) -> CommandResult {
     match command {
         Command::Rollout(args) => Box::pin(rollout::run(&args, &kube, &output)).await,
         Command::Plan(args) => Box::pin(plan::run(args, &kube, &output)).await,
-        Command::Status(args) if args.clusters.is_asked() => across::status(&args, &kube, &output).await,
+        Command::Status(args) if args.clusters.is_set() => across::status(&args, &kube, &output).await,
         Command::Status(args) => status::run(&args, &open("status").await?).await,
-        Command::History(args) if args.clusters.is_asked() => across::history(&args, &kube, &output).await,
+        Command::History(args) if args.clusters.is_set() => across::history(&args, &kube, &output).await,
         Command::History(args) => history::run(&args, &open("history").await?).await,
         Command::Report(args) => Box::pin(report::run(&args, &open("report").await?)).await,
         Command::Denied(args) => allow::denied(&args, &open("denied").await?).await,
@@ -206,7 +206,7 @@ pub async fn run(cli: Cli) -> CommandResult {
         Command::Evict(args) => Box::pin(evict::run(&args, &open("evict").await?)).await,
         Command::Respond(args) => Box::pin(respond::run(&args, &open("respond").await?)).await,
         Command::Persist(args) => persist::run(&args, &open("persist").await?).await,
-        Command::Revision(args) => revision::run(&args, &here(&kube)?).await,
+        Command::Revision(args) => revision::run(&args, &offline_load_context(&kube)?).await,
         Command::Job(args) => job::run(&args, open("job").await?).await,
         Command::Export(args) => export::run(&args, &kube, &output).await,
         Command::Commit(args) => Box::pin(commit::run(&args, &open("commit").await?)).await,
@@ -232,7 +232,7 @@ pub async fn run(cli: Cli) -> CommandResult {
 
 /// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. An unreadable
 /// kubeconfig is an error, because the namespace is part of the revision.
-pub fn here(kube: &KubeFlags) -> CommandResult<Here> {
+pub fn offline_load_context(kube: &KubeFlags) -> CommandResult<SourceScope> {
     use crate::cluster::environment::Environment;
     use crate::cluster::kubeconfig::{choose, load};
     let options = kube.connect_options();
@@ -247,7 +247,7 @@ pub fn here(kube: &KubeFlags) -> CommandResult<Here> {
     let of_context = || chosen.as_ref().and_then(|chosen| chosen.namespace.clone());
     let namespace = options.namespace.clone().or_else(of_context).unwrap_or_else(|| "default".to_owned());
     let context = options.context.clone().or_else(|| chosen.and_then(|chosen| chosen.context));
-    Ok(Here { namespace, is_given: options.namespace.is_some(), context })
+    Ok(SourceScope { namespace, is_explicit: options.namespace.is_some(), context })
 }
 
 #[cfg(test)]

@@ -8,19 +8,21 @@ use super::confirm::confirm;
 use super::document::show;
 use super::formats;
 use super::policy_flags::persist as persist_modes;
-use super::session::{Session, print, tell};
+use super::session::{Session, print, write_stderr};
 use super::status::not_found;
 use super::workload_arg::{OptionalWorkloadArg, WorkloadArg};
 use crate::clock::Clock;
-use crate::cluster::policies::{Policies, Refused};
+use crate::cluster::policies::{AdmissionRejection, PolicyClient};
 use crate::cluster::{Cluster, ClusterError};
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record, Validated};
-use crate::core::persist::{self, Decision, Delivery, Installed, Order, Persist, Role, Template};
+use crate::core::persist::{
+    self, InstalledPolicy, ManagedBy, Persist, PersistDecision, PersistRequest, PolicyRole, TemplateResources,
+};
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::engine;
 use crate::error::{CommandError, CommandResult};
-use crate::render::persist_view::{self, PersistView, Policy};
+use crate::render::persist_view::{self, PersistView, PolicyWithRole};
 
 /// Manage the admission policies that persist validated values
 ///
@@ -107,10 +109,10 @@ pub async fn run(args: &PersistArgs, session: &Session) -> CommandResult {
 async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "persist status")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
-        let policies = explained(session, args.all_namespaces).await?;
+        let policies = policies_with_roles(session, args.all_namespaces).await?;
         let table = |wide, columns| {
             if policies.is_empty() {
-                tell("no kapr admission policies found\n");
+                write_stderr("no kapr admission policies found\n");
                 return String::new();
             }
             persist_view::list(&policies, wide, columns, session.clock.now())
@@ -120,7 +122,7 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
     let Some(workload) = session.find(&reference).await? else { return Err(not_found(session, &reference).await) };
     let record = session.journal(&workload).await?.record;
     let template = template(session, &reference).await?;
-    let (policies, unseen) = match session.cluster.installed(Some(&reference)).await {
+    let (policies, read_error) = match session.cluster.installed(Some(&reference)).await {
         Ok(installed) => (installed, None),
         Err(error @ ClusterError::Forbidden { .. }) => (Vec::new(), Some(error.to_string())),
         Err(error) => return Err(error.into()),
@@ -129,15 +131,15 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
         workload: &reference,
         record: &record,
         template: &template,
-        policies: Policy::explain(policies, Some(&template)),
-        unseen,
-        next: engine::next_change(&session.cluster, &reference, &template).await,
+        policies: PolicyWithRole::explain(policies, Some(&template)),
+        read_error,
+        pending_revision: engine::pending_revision(&session.cluster, &reference, &template).await,
         now: session.clock.now(),
     };
     show(session, || persist_view::json(&view), |_, columns| persist_view::detail(&view, columns))
 }
 
-async fn template(session: &Session, reference: &WorkloadRef) -> CommandResult<Template> {
+async fn template(session: &Session, reference: &WorkloadRef) -> CommandResult<TemplateResources> {
     match session.cluster.template(reference).await? {
         Some(template) => Ok(template),
         None => Err(not_found(session, reference).await),
@@ -145,10 +147,10 @@ async fn template(session: &Session, reference: &WorkloadRef) -> CommandResult<T
 }
 
 /// Every kapr policy with its role, grouped by workload.
-async fn explained(session: &Session, all: bool) -> CommandResult<Vec<Policy>> {
+async fn policies_with_roles(session: &Session, all: bool) -> CommandResult<Vec<PolicyWithRole>> {
     let installed = session.cluster.installed(None).await?;
-    let here = |policy: &Installed| all || policy.workload.namespace == session.connection.namespace;
-    let mut groups = BTreeMap::<WorkloadRef, Vec<Installed>>::new();
+    let here = |policy: &InstalledPolicy| all || policy.workload.namespace == session.connection.namespace;
+    let mut groups = BTreeMap::<WorkloadRef, Vec<InstalledPolicy>>::new();
     for policy in installed.into_iter().filter(here) {
         groups.entry(policy.workload.clone()).or_default().push(policy);
     }
@@ -156,7 +158,7 @@ async fn explained(session: &Session, all: bool) -> CommandResult<Vec<Policy>> {
     for (workload, mut policies) in groups {
         policies.sort_by_key(|policy| policy.form);
         let template = session.cluster.template(&workload).await?;
-        out.extend(Policy::explain(policies, template.as_ref()));
+        out.extend(PolicyWithRole::explain(policies, template.as_ref()));
     }
     Ok(out)
 }
@@ -170,18 +172,18 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
     // Without read permission, render the policy as if none were installed.
     let installed = session.cluster.installed(Some(&reference)).await.unwrap_or_default();
     let new_pod = match (order.mode, order.owners.first()) {
-        (Persist::Pods, Some(owner)) => match session.cluster.born(&reference, owner, None).await? {
+        (Persist::Pods, Some(owner)) => match session.cluster.dry_run_create_pod(&reference, owner, None).await? {
             Ok(pod) => Some(pod),
-            Err(Refused(reason)) => {
+            Err(AdmissionRejection(reason)) => {
                 return Err(CommandError::refused(format!("a new pod would be rejected: {reason}")));
             }
         },
         _ => None,
     };
     match persist::decide(&order, &template, new_pod.as_ref(), &installed) {
-        Decision::Carried => tell(&format!("the template of {reference} already has these values\n")),
-        Decision::Refused(reason) => return Err(CommandError::refused(reason)),
-        Decision::Write { drafts } => {
+        PersistDecision::InTemplate => write_stderr(&format!("the template of {reference} already has these values\n")),
+        PersistDecision::Refused(reason) => return Err(CommandError::refused(reason)),
+        PersistDecision::Write { drafts } => {
             print(&drafts.iter().map(|draft| draft.text.trim_end()).collect::<Vec<_>>().join("\n---\n"))?;
             print("\n")?;
         }
@@ -190,20 +192,20 @@ async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
 }
 
 /// The persistence request for the last validated run.
-async fn order(session: &Session, workload: &WorkloadView, args: &PolicyArgs) -> CommandResult<Order> {
+async fn order(session: &Session, workload: &WorkloadView, args: &PolicyArgs) -> CommandResult<PersistRequest> {
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
-    let Some(Validated { started, before, .. }) = record.validated() else {
+    let Some(Validated { started, baselines, .. }) = record.validated() else {
         return Err(CommandError::refused(format!("{reference} has no validated run to persist"))
             .hint(format!("kubectl kapr rollout {reference} -n {} --set …", reference.namespace)));
     };
     let pods = session.cluster.pods(workload).await?.pods;
     let owners = pods.iter().filter(|pod| workload.owns(pod)).filter_map(|pod| pod.owner_uid.as_deref());
-    Ok(Order {
+    Ok(PersistRequest {
         mode: args.persist,
         warn: args.persist_warn,
         owners: owners.map(str::to_owned).collect::<BTreeSet<_>>(),
-        ..Order::of(reference, started, &session.holder.operator, &before)
+        ..PersistRequest::of(reference, started, &session.holder.operator, &baselines)
     })
 }
 
@@ -214,45 +216,45 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     if let Some(workload) = &workload {
         let record = session.journal(workload).await?.record;
         if let Some(run) = record.active() {
-            let sentence = format!("run {} of {reference} has not finished", run.started.run);
-            return Err(CommandError::refused(sentence)
+            let message = format!("run {} of {reference} has not finished", run.started.run);
+            return Err(CommandError::refused(message)
                 .hint(format!("kubectl kapr abort {reference} -n {}", reference.namespace)));
         }
     }
     let template = session.cluster.template(&reference).await?;
     let installed = session.cluster.installed(Some(&reference)).await?;
-    let installed = Policy::explain(installed, template.as_ref());
-    let delivery = template.as_ref().and_then(|template| template.delivery);
-    let keeps = installed.iter().any(|policy| matches!(policy.role, Role::Keeping | Role::PerhapsKeeping));
+    let installed = PolicyWithRole::explain(installed, template.as_ref());
+    let delivery = template.as_ref().and_then(|template| template.managed_by);
+    let keeps = installed.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
     if let Some(delivery) = delivery.filter(|_| keeps) {
-        tell(&comes_back(&reference, delivery));
+        write_stderr(&revert_warning(&reference, delivery));
     }
-    let question = question(&reference, &installed);
+    let question = confirmation_prompt(&reference, &installed);
     if !installed.is_empty() && !confirm(&question, args.yes)? {
         return Ok(Exit::Done);
     }
-    let removed = engine::clear(&session.cluster, &reference).await?;
+    let removed = engine::remove_policies(&session.cluster, &reference).await?;
     if let Some(workload) = workload {
-        let known = |record: &Record| Ok(record.folded.persistence.as_ref().map(|_| Entry::PersistenceCleared));
-        session.note(&workload, known).await?;
+        let known = |record: &Record| Ok(record.compacted.persistence.as_ref().map(|_| Entry::PersistenceCleared));
+        session.append_entry(&workload, known).await?;
     }
     for policy in &removed {
         print(&format!("{}/{} removed\n", policy.form.kind().to_lowercase(), policy.name))?;
     }
     let kept = template.and_then(|template| template.revision);
     if let (Some(revision), false) = (kept, removed.is_empty()) {
-        let until = delivery.map_or("a manifest with other values is applied", Delivery::next);
-        tell(&format!("the template keeps the values of revision {revision} until {until}\n"));
+        let until = delivery.map_or("a manifest with other values is applied", ManagedBy::next_sync);
+        write_stderr(&format!("the template keeps the values of revision {revision} until {until}\n"));
     }
     if removed.is_empty() {
-        tell(&format!("{reference} has no kapr admission policy\n"));
+        write_stderr(&format!("{reference} has no kapr admission policy\n"));
     }
     Ok(Exit::Done)
 }
 
 /// The warning that, without the policy, the next sync or upgrade reverts the values.
-fn comes_back(reference: &WorkloadRef, delivery: Delivery) -> String {
-    let (next, source) = (delivery.next(), delivery.source());
+fn revert_warning(reference: &WorkloadRef, delivery: ManagedBy) -> String {
+    let (next, source) = (delivery.next_sync(), delivery.source());
     format!(
         "Warning: {reference} is managed by {delivery}: without the policy, {next} restores the values in {source} \
              and replaces all pods, unless {source} has these values by then\n  \
@@ -261,28 +263,30 @@ fn comes_back(reference: &WorkloadRef, delivery: Delivery) -> String {
     )
 }
 
-fn question(reference: &WorkloadRef, policies: &[Policy]) -> String {
-    let named = policies.iter().map(|Policy { installed, role }| format!("{} ({})", installed.name, role.sentence()));
+fn confirmation_prompt(reference: &WorkloadRef, policies: &[PolicyWithRole]) -> String {
+    let named = policies
+        .iter()
+        .map(|PolicyWithRole { installed, role }| format!("{} ({})", installed.name, role.description()));
     let named = named.collect::<Vec<_>>().join("; ");
     format!("Remove the admission policies of {reference} in namespace {}: {named}.", reference.namespace)
 }
 
 async fn prune(args: &PruneArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "persist prune")?;
-    let mut inert = explained(session, args.all_namespaces).await?;
+    let mut inert = policies_with_roles(session, args.all_namespaces).await?;
     inert.retain(|policy| policy.role.is_inert());
     if inert.is_empty() {
-        tell("all kapr admission policies are in use\n");
+        write_stderr("all kapr admission policies are in use\n");
         return Ok(Exit::Done);
     }
     let names = inert.iter().map(|policy| policy.installed.name.as_str()).collect::<Vec<_>>().join(", ");
     if !confirm(&format!("Remove {} unused admission policies: {names}.", inert.len()), args.yes)? {
         return Ok(Exit::Done);
     }
-    for Policy { installed, role } in &inert {
+    for PolicyWithRole { installed, role } in &inert {
         session.cluster.remove(installed.form, &installed.name).await?;
         let kind = installed.form.kind().to_lowercase();
-        print(&format!("{kind}/{} removed: it {}\n", installed.name, role.sentence()))?;
+        print(&format!("{kind}/{} removed: it {}\n", installed.name, role.description()))?;
     }
     Ok(Exit::Done)
 }

@@ -5,8 +5,8 @@
 
 use futures::future::join_all;
 
-use super::conduct::{Beside, Task, conduct};
-use super::confirm::agree;
+use super::conduct::{BackgroundTask, RunTask, execute_run};
+use super::confirm::confirm_takeover;
 use super::control::ControlRequest;
 use super::flags::{KubeFlags, OutputFlags};
 use super::fleet::FleetArgs;
@@ -14,8 +14,8 @@ use super::progress;
 use super::rollout::{self, RolloutArgs};
 use super::session::{Session, print, warn};
 use super::workload_arg::full_name;
-use crate::core::before::Decided;
-use crate::core::consent::{Agreed, Consent};
+use crate::core::before::RunSpec;
+use crate::core::consent::{ConsentDecision, ConsentFlags};
 use crate::core::exit::Exit;
 use crate::core::fleet::Waves;
 use crate::core::workload::WorkloadRef;
@@ -47,12 +47,12 @@ impl Clusters {
             }
         };
         if let [only] = &clusters.sessions[..] {
-            only.expect_resize()?;
+            only.require_resize_support()?;
         }
         let connected = clusters.sessions.len();
         clusters.sessions.retain(|session| {
             session
-                .expect_resize()
+                .require_resize_support()
                 .inspect_err(|error| warn_skipped(session.connection.context.as_deref(), error))
                 .is_ok()
         });
@@ -84,7 +84,7 @@ impl Clusters {
         for (context, opened) in contexts.iter().zip(opened) {
             match opened {
                 Ok(session) => {
-                    session.connection.share_answers();
+                    session.connection.enable_response_cache();
                     sessions.push(session);
                 }
                 Err(error) => failed.push((context, error)),
@@ -111,7 +111,7 @@ pub struct Target<'a> {
 }
 
 pub enum Operation<'a> {
-    Rollout(&'a RolloutArgs, Box<Decided>),
+    Rollout(&'a RolloutArgs, Box<RunSpec>),
     Control(ControlRequest<'a>, WorkloadRef),
 }
 
@@ -129,7 +129,7 @@ pub enum Preflight {
 
 /// An operation that awaits confirmation.
 pub struct Prepared {
-    pub task: Task<'static>,
+    pub task: RunTask<'static>,
     pub prompt: String,
     /// Appended to the prompt, or printed if there is none.
     pub warnings: Vec<String>,
@@ -143,9 +143,9 @@ impl Target<'_> {
         }
     }
 
-    pub const fn consent(&self) -> Consent {
+    pub const fn consent(&self) -> ConsentFlags {
         match &self.operation {
-            Operation::Rollout(args, _) => Consent { yes: args.yes, supersede: args.supersede },
+            Operation::Rollout(args, _) => ConsentFlags { yes: args.yes, supersede: args.supersede },
             Operation::Control(request, _) => request.consent(),
         }
     }
@@ -158,7 +158,7 @@ impl Target<'_> {
     }
 
     /// Runs the target with its own prompt and live view.
-    pub async fn run(&self, beside: Option<Beside<'_>>) -> CommandResult {
+    pub async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult {
         let (session, consent) = (self.session, self.consent());
         let preflight = progress::during(session.mode(), "planning", None, self.preflight(&warn)).await?;
         let Prepared { task, prompt, warnings } = match preflight {
@@ -175,9 +175,9 @@ impl Target<'_> {
         let prompt = warnings.iter().fold(prompt, |prompt, warning| {
             format!("{prompt} Note: {warning}{}", if warning.ends_with('?') { "" } else { "." })
         });
-        match agree(session, &task.workload, &prompt, consent).await? {
-            Agreed::No => Ok(Exit::Done),
-            agreed => conduct(session, Task { agreed, beside, ..task }).await,
+        match confirm_takeover(session, &task.workload, &prompt, consent).await? {
+            ConsentDecision::No => Ok(Exit::Done),
+            confirmation => execute_run(session, RunTask { confirmation, background, ..task }).await,
         }
     }
 }
@@ -188,7 +188,7 @@ pub async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
     for target in targets {
         let exit = Box::pin(target.run(None)).await?;
         worst = worst.max(exit);
-        if !matches!(exit, Exit::Done | Exit::DoneExcept) {
+        if !matches!(exit, Exit::Done | Exit::PartiallyDone) {
             break;
         }
     }

@@ -5,16 +5,16 @@ use std::time::Duration;
 use clap::Args;
 
 use super::document::show;
-use super::flags::{KubeFlags, OWN, OutputFlags};
+use super::flags::{DEFAULT_HEADING, KubeFlags, OutputFlags};
 use super::fleet::{self, FleetArgs};
 use super::pipeline::{Clusters, Operation, Target};
 use super::rollout::{DryRun, RolloutArgs};
 use super::session::{Session, print, warn};
-use super::wanted_args::WantedArgs;
+use super::wanted_args::RecommendationArgs;
 use super::{formats, progress};
-use crate::core::before::{Decided, Facts};
+use crate::core::before::{PreflightReport, RunSpec};
 use crate::core::exit::Exit;
-use crate::engine::before::{Depth, NoFacts};
+use crate::engine::before::{PreflightDepth, PreflightFailure};
 use crate::error::CommandResult;
 use crate::render::plan_view;
 
@@ -26,14 +26,14 @@ use crate::render::plan_view;
 #[command(after_help = super::examples::PLAN)]
 pub struct PlanArgs {
     #[command(flatten)]
-    pub wanted: WantedArgs,
+    pub wanted: RecommendationArgs,
     /// Exit with 10 if there is something to change
     ///
     /// Exit with 7 if the rollout would be refused, for example because the revision is denied or no pod is eligible.
-    #[arg(long, help_heading = OWN)]
+    #[arg(long, help_heading = DEFAULT_HEADING)]
     pub exit_code: bool,
     /// Compare the new values with the usage over this period; requires --prometheus-url or --prometheus-service
-    #[arg(long, help_heading = OWN, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
     pub history: Option<Duration>,
     #[command(flatten)]
     pub fleet: FleetArgs,
@@ -49,30 +49,39 @@ pub struct PlanSummary {
 pub async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let PlanArgs { wanted, exit_code, history, fleet } = args;
     // A fleet's plan is a stream of events, like a rollout.
-    formats::expect(&output.output, if fleet.is_asked() { "rollout" } else { "plan" })?;
+    formats::expect(&output.output, if fleet.is_set() { "rollout" } else { "plan" })?;
     let args = RolloutArgs { wanted, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     let (targets, is_partial) = args.resolve(&clusters).await?;
-    let summary = if args.fleet.is_asked() {
+    let summary = if args.fleet.is_set() {
         Box::pin(fleet::plan(targets, &clusters, fleet::Options::rollout(&args, is_partial))).await?
     } else {
         print_each(&targets).await?
     };
     Ok(match exit_code {
-        true if summary.is_refused => Exit::RefusedBefore,
+        true if summary.is_refused => Exit::Refused,
         true if summary.has_changes => Exit::ChangesPending,
         _ => Exit::Done,
     })
 }
 
 /// The read-only part of preflight. A real run does the rest, including its server dry run, when it starts.
-pub async fn inspect(session: &Session, args: &RolloutArgs, spec: &Decided) -> Result<Facts, NoFacts> {
-    let (preflight, mode) = (session.before(), session.mode());
-    let depth = if args.dry_run == DryRun::Server { Depth::Plan } else { Depth::Client };
-    let mut facts = progress::during(mode, "planning", None, preflight.ask(spec, depth)).await?;
+pub async fn inspect(
+    session: &Session,
+    args: &RolloutArgs,
+    spec: &RunSpec,
+) -> Result<PreflightReport, PreflightFailure> {
+    let (preflight, mode) = (session.preflight(), session.mode());
+    let depth = if args.dry_run == DryRun::Server { PreflightDepth::Plan } else { PreflightDepth::Client };
+    let mut facts = progress::during(mode, "planning", None, preflight.check(spec, depth)).await?;
     if args.dry_run != DryRun::None {
-        progress::during(mode, "querying usage history", None, preflight.add_past(&mut facts, spec, args.history))
-            .await?;
+        progress::during(
+            mode,
+            "querying usage history",
+            None,
+            preflight.add_usage_history(&mut facts, spec, args.history),
+        )
+        .await?;
         warn(&facts.warnings);
     }
     Ok(facts)
@@ -84,7 +93,7 @@ pub async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
     for (index, Target { session, operation }) in targets.iter().enumerate() {
         let Operation::Rollout(args, spec) = operation else { continue };
         let facts = inspect(session, args, spec).await?;
-        summary.is_refused |= !facts.objections(spec).is_empty();
+        summary.is_refused |= !facts.errors(spec).is_empty();
         summary.has_changes |= facts.plan.to_change() + facts.plan.waiting() > 0;
         if index > 0 && session.output.output.name() == "yaml" {
             print("---\n")?;

@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, TypedValueParser};
 
 use super::analysis_flags::AnalysisFlags;
-use super::flags::{OWN, choice};
+use super::flags::{DEFAULT_HEADING, choice};
 use crate::core::persist::Persist;
 use crate::core::policy::{OnDeferred, OnInfeasible, PolicyPatch, parse_duration, parse_timeout};
 use crate::core::share::Steps;
@@ -19,10 +19,10 @@ pub struct PolicyFlags {
     /// Pods after each step [default: 10%,25%,50%,100%]
     ///
     /// A comma-separated list of percentages of the eligible pods, such as 25%, or pod counts, such as 3.
-    #[arg(long, help_heading = OWN, value_name = "SHARES")]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SHARES")]
     pub steps: Option<Steps>,
     /// How long to wait after each step [default: 1m]
-    #[arg(long, help_heading = OWN, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = parse_duration)]
     pub pause: Option<Duration>,
     /// How long the pods of a step must stay ready [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]

@@ -1,6 +1,6 @@
 //! The values of a workload's last validated run, for `commit`, `export` and `inject`.
 
-use super::session::{Session, tell, warn};
+use super::session::{Session, warn, write_stderr};
 use super::wanted_args::injected;
 use crate::clock::Clock as _;
 use crate::core::adopt::with_live_requests;
@@ -14,7 +14,10 @@ use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult};
 
 /// The values as a recommendation, and the run that validated them.
-pub fn proven<'a>(workload: &WorkloadRef, record: &'a Record) -> CommandResult<(Recommendation, Validated<'a>)> {
+pub fn validated_values<'a>(
+    workload: &WorkloadRef,
+    record: &'a Record,
+) -> CommandResult<(Recommendation, Validated<'a>)> {
     let Some(run) = record.validated() else {
         return Err(CommandError::refused(format!("{workload} has no validated run in its record"))
             .hint(command("history", workload)));
@@ -26,13 +29,16 @@ pub fn proven<'a>(workload: &WorkloadRef, record: &'a Record) -> CommandResult<(
         ))
         .hint(command("denied", workload)));
     }
-    let values = with_earlier(&run.started.target, &run.before, &record.left_on_pods());
+    let values = with_earlier(&run.started.target, &run.baselines, &record.left_on_pods());
     let made = Recommendation::new(workload.clone(), values);
     Ok((made.map_err(|error| CommandError::new(Exit::Unexpected, error))?, run))
 }
 
 /// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.
-pub async fn leave_injected_out(session: &Session, one: &mut Recommendation) -> CommandResult<Option<WorkloadView>> {
+pub async fn drop_injected_sidecars(
+    session: &Session,
+    one: &mut Recommendation,
+) -> CommandResult<Option<WorkloadView>> {
     let Some(found) = session.find(&one.workload).await? else { return Ok(None) };
     let mut wanted = one.containers().clone();
     if wanted.keys().all(|name| found.template.contains_key(name)) {
@@ -44,14 +50,14 @@ pub async fn leave_injected_out(session: &Session, one: &mut Recommendation) -> 
         return Ok(Some(found));
     }
     let (workload, names) = (&found.reference, names.join(", "));
-    let sentence = format!(
+    let message = format!(
         "the template of {workload} has no {names}: it is injected into each new pod, for example by a service mesh"
     );
     wanted.retain(|name, _| !added.contains_key(name));
     if wanted.is_empty() {
-        return Err(CommandError::refused(sentence).hint("set its resources in the injector's configuration"));
+        return Err(CommandError::refused(message).hint("set its resources in the injector's configuration"));
     }
-    tell(&format!("left out: {sentence}; set its resources there\n"));
+    write_stderr(&format!("left out: {message}; set its resources there\n"));
     *one = Recommendation::new(workload.clone(), wanted).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     Ok(Some(found))
 }
@@ -62,7 +68,7 @@ pub async fn add_defaulted_requests(
     workload: &WorkloadView,
     one: &mut Recommendation,
 ) -> CommandResult<()> {
-    let pods = session.cluster.glance_at_pods(workload).await?;
+    let pods = session.cluster.cached_pods(workload).await?;
     let values =
         with_live_requests(one.containers().clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
     *one = Recommendation::new(one.workload.clone(), values)
@@ -77,7 +83,7 @@ pub async fn recheck_pods(
     record: &Record,
 ) -> CommandResult<Vec<UnhealthyPod>> {
     let Some(workload) = session.find(workload).await? else { return Ok(Vec::new()) };
-    let pods = session.cluster.glance_at_pods(&workload).await?;
+    let pods = session.cluster.cached_pods(&workload).await?;
     Ok(recheck::since_validation(record, pods.iter().filter(|pod| workload.owns(pod)), session.clock.now()))
 }
 

@@ -27,7 +27,7 @@ pub struct ReferenceArgs {
 /// Writes all generated files and removes obsolete man pages. Returns the written paths.
 pub fn run(args: &ReferenceArgs, command: Command) -> io::Result<Vec<PathBuf>> {
     let files = generated(command)?;
-    for path in strange_pages(&files, &args.dir) {
+    for path in obsolete_pages(&files, &args.dir) {
         std::fs::remove_file(path)?;
     }
     let mut written = Vec::new();
@@ -67,7 +67,7 @@ pub fn generated(command: Command) -> io::Result<BTreeMap<PathBuf, String>> {
 /// The generated files under `root` that are missing, outdated or obsolete.
 pub fn stale(command: Command, root: &Path) -> io::Result<Vec<PathBuf>> {
     let files = generated(command)?;
-    let mut stale = strange_pages(&files, root);
+    let mut stale = obsolete_pages(&files, root);
     for (name, content) in files {
         let path = root.join(name);
         if std::fs::read_to_string(&path).ok().as_ref() != Some(&content) {
@@ -78,7 +78,7 @@ pub fn stale(command: Command, root: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Man pages of commands that no longer exist.
-fn strange_pages(files: &BTreeMap<PathBuf, String>, root: &Path) -> Vec<PathBuf> {
+fn obsolete_pages(files: &BTreeMap<PathBuf, String>, root: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(root.join(MANUAL)).into_iter().flatten().flatten();
     let paths = entries.map(|entry| Path::new(MANUAL).join(entry.file_name()));
     paths.filter(|path| !files.contains_key(path)).map(|path| root.join(path)).collect()
@@ -93,10 +93,10 @@ fn add_pages(command: &Command, files: &mut BTreeMap<PathBuf, String>) -> io::Re
     page.render(&mut text)?;
     let name = Path::new(MANUAL).join(page.get_filename());
     files.insert(name, String::from_utf8_lossy(&text).into_owned());
-    shown(command).try_for_each(|below| add_pages(below, files))
+    visible_subcommands(command).try_for_each(|below| add_pages(below, files))
 }
 
-fn shown(command: &Command) -> impl Iterator<Item = &Command> {
+fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|below| !below.is_hide_set() && below.get_name() != "help")
 }
 
@@ -139,7 +139,7 @@ fn add_section(command: &Command, level: usize, text: &mut String) {
         let (head, lines) = more.split_once('\n').unwrap_or((&more, ""));
         push(text, format_args!("\n{head}\n\n```\n{lines}\n```\n"));
     }
-    for below in shown(command) {
+    for below in visible_subcommands(command) {
         add_section(below, level + 1, text);
     }
 }

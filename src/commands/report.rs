@@ -8,16 +8,16 @@ use futures::stream::{self, StreamExt as _};
 use super::document::document;
 use super::flags::OutputFormat;
 use super::formats;
-use super::history::{Kept, kept};
+use super::history::{WorkloadRecord, read_workload_record};
 use super::session::{Session, print};
-use super::status::{listed, none_recorded};
+use super::status::{list_records, none_recorded};
 use super::workload_arg::OptionalWorkloadArg;
 use crate::clock::Clock as _;
 use crate::cluster::{Cluster as _, ClusterError};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
-use crate::core::report::{Account, Live, Place, Prices, Report, Source};
+use crate::core::report::{LiveWorkload, Prices, Report, ReportInputs, ReportScope, RunReport};
 use crate::core::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::report;
@@ -63,7 +63,7 @@ fn currency(text: &str) -> Result<String, String> {
 }
 
 /// Maximum workloads read concurrently.
-const AT_ONCE: usize = 8;
+const READ_CONCURRENCY: usize = 8;
 
 pub async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     let format = &session.output.output;
@@ -92,12 +92,12 @@ async fn one(args: &ReportArgs, session: &Session, reference: &WorkloadRef) -> C
     if args.all_namespaces {
         return Err(CommandError::usage("-A cannot be used with a workload name"));
     }
-    let Kept { record, operator } = kept(session, reference).await?;
+    let WorkloadRecord { record, holder } = read_workload_record(session, reference).await?;
     let live = live(session, reference, &record).await;
-    let source = Source { workload: reference, record: &record, operator: &operator, live: &live };
+    let source = ReportInputs { workload: reference, record: &record, operator: &holder, live: &live };
     let account =
-        Account::of(source, args.run, session.clock.now()).map_err(|known| no_run(reference, args.run, &known))?;
-    Ok(report(args, session, Place::Workload, vec![account], Vec::new()))
+        RunReport::of(source, args.run, session.clock.now()).map_err(|known| no_run(reference, args.run, &known))?;
+    Ok(report(args, session, ReportScope::Workload, vec![account], Vec::new()))
 }
 
 fn no_run(reference: &WorkloadRef, run: Option<u32>, known: &[u32]) -> CommandError {
@@ -120,59 +120,59 @@ async fn all(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
     }
     let (mut accounts, mut unread) = (Vec::new(), Vec::new());
     let mut known = Vec::new();
-    for one in listed(session, args.all_namespaces).await? {
+    for one in list_records(session, args.all_namespaces).await? {
         match one.record {
-            Ok(record) => known.push((one.workload, record, one.operator)),
+            Ok(record) => known.push((one.workload, record, one.holder)),
             Err(why) => unread.push((one.workload, why)),
         }
     }
     let read = known.iter().map(|(workload, record, _)| live(session, workload, record));
-    let read = stream::iter(read).buffered(AT_ONCE).collect::<Vec<_>>().await;
+    let read = stream::iter(read).buffered(READ_CONCURRENCY).collect::<Vec<_>>().await;
     for ((workload, record, operator), live) in known.iter().zip(&read) {
-        let source = Source { workload, record, operator, live };
+        let source = ReportInputs { workload, record, operator, live };
         // A record may have no run, for example only denied revisions.
-        accounts.extend(Account::of(source, None, session.clock.now()));
+        accounts.extend(RunReport::of(source, None, session.clock.now()));
     }
     if accounts.is_empty() && unread.is_empty() {
         let refused = CommandError::refused(none_recorded(session, args.all_namespaces));
         return Err(if args.all_namespaces { refused } else { refused.hint("use -A for all namespaces") });
     }
-    let namespace = || Place::Namespace(session.connection.namespace.clone());
-    let place = if args.all_namespaces { Place::Everywhere } else { namespace() };
+    let namespace = || ReportScope::Namespace(session.connection.namespace.clone());
+    let place = if args.all_namespaces { ReportScope::AllNamespaces } else { namespace() };
     Ok(report(args, session, place, accounts, unread))
 }
 
 fn report(
     args: &ReportArgs,
     session: &Session,
-    place: Place,
-    accounts: Vec<Account>,
+    scope: ReportScope,
+    runs: Vec<RunReport>,
     unread: Vec<(WorkloadRef, String)>,
 ) -> Report {
     let (cpu, memory) = (args.cpu_price, args.memory_price);
     let prices = args.currency.clone().map(|currency| Prices { cpu, memory, currency });
     Report {
-        made_at: session.clock.now(),
+        generated_at: session.clock.now(),
         context: session.connection.context.clone(),
-        place,
+        scope,
         prices,
-        accounts,
+        runs,
         unread,
     }
 }
 
 /// The live workload and its pods. A read error is noted in the report and does not fail it.
-async fn live(session: &Session, reference: &WorkloadRef, record: &Record) -> Live {
+async fn live(session: &Session, reference: &WorkloadRef, record: &Record) -> LiveWorkload {
     let read = async {
         let known = record.run.as_ref().map(|run| &run.started.workload_uid);
         let workload = session.cluster.workload(reference).await?;
         // A workload recreated under the same name is a different one.
         let Some(workload) = workload.filter(|found| known.is_none_or(|uid| *uid == found.uid)) else {
-            return Ok(Live::Gone);
+            return Ok(LiveWorkload::Gone);
         };
         let pods = session.cluster.pods(&workload).await?.pods.into_iter();
         let pods = pods.filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
-        Ok::<_, ClusterError>(Live::Seen { template: workload.template, delivery: workload.delivery, pods })
+        Ok::<_, ClusterError>(LiveWorkload::Seen { template: workload.template, delivery: workload.managed_by, pods })
     };
-    read.await.unwrap_or_else(|error| Live::Unread(error.to_string()))
+    read.await.unwrap_or_else(|error| LiveWorkload::Unread(error.to_string()))
 }

@@ -9,14 +9,14 @@ use super::screen::Screen;
 use super::session::{ServerClock, Session};
 use super::signals::Signals;
 use crate::cluster::KubeLifecycle;
-use crate::cluster::assignments::{KubeAssignments, rights_to_respond};
+use crate::cluster::assignments::{KubeAssignments, responder_permissions};
 use crate::cluster::lifecycle::Lifecycle as _;
-use crate::core::before::LackOf;
+use crate::core::before::PermissionPurpose;
 use crate::core::eviction::duty_event::Event;
 use crate::core::exit::Exit;
-use crate::core::recommendation::is_name;
+use crate::core::recommendation::is_valid_name;
 use crate::core::rollout::event::Level;
-use crate::engine::respond::{Closing, Responder};
+use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::{CommandError, CommandResult};
 use crate::hook::{Command, Endpoint, Hook};
 use crate::render::respond::reporter;
@@ -66,7 +66,7 @@ fn parse_name(text: &str) -> Result<String, &'static str> {
         Some((domain, _)) if ["k8s.io", "kubernetes.io"].iter().any(|own| is_within(domain, own)) => {
             Err("domains of k8s.io and kubernetes.io are reserved for Kubernetes itself")
         }
-        Some((domain, key)) if is_name(domain, 253) && is_key(key) => Ok(text.to_owned()),
+        Some((domain, key)) if is_valid_name(domain, 253) && is_key(key) => Ok(text.to_owned()),
         _ => Err("expected DOMAIN/KEY with a lowercase domain, such as acme.io/database"),
     }
 }
@@ -92,9 +92,9 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     }
     let namespace = (!args.all_namespaces).then(|| session.connection.namespace.clone());
     let place = namespace.as_deref().unwrap_or_default();
-    session.before().expect(place, &rights_to_respond(), LackOf::Work).await?;
+    session.preflight().require_permissions(place, &responder_permissions(), PermissionPurpose::Run).await?;
     let screen = session.screen(reporter);
-    let (close, closing) = watch::channel(Closing::Open);
+    let (close, closing) = watch::channel(ShutdownPhase::Running);
     let signals = tokio::spawn(forward(close, screen.clone()));
     let responder = Responder {
         name: &args.name,
@@ -111,21 +111,21 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     let signal = signals.await.unwrap_or(2);
     let exit = if signal == 2 { Exit::Interrupted } else { Exit::Terminated };
     tally.exit_code = exit.code();
-    screen.tell(&Event::Result(tally));
+    screen.report_now(&Event::Result(tally));
     screen.finish()?;
     Ok(exit)
 }
 
 /// The first signal starts a graceful shutdown, and the second stops running hooks. Returns the first signal.
-async fn forward(close: watch::Sender<Closing>, screen: Screen<Event>) -> i32 {
+async fn forward(close: watch::Sender<ShutdownPhase>, screen: Screen<Event>) -> i32 {
     let Ok(mut signals) = Signals::listen() else { return std::future::pending().await };
     let first = signals.next().await;
     let message = "shutting down: waiting for running hooks; a second signal stops them".to_owned();
-    screen.tell(&Event::Notice { level: Level::Info, message });
-    let _ = close.send(Closing::Finishing);
+    screen.report_now(&Event::Notice { level: Level::Info, message });
+    let _ = close.send(ShutdownPhase::Draining);
     tokio::spawn(async move {
         signals.next().await;
-        let _ = close.send(Closing::Stopping);
+        let _ = close.send(ShutdownPhase::Stopping);
         // Keep the channel open, or `changed()` would return at once forever.
         close.closed().await;
     });

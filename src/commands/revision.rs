@@ -3,11 +3,11 @@
 use clap::Args;
 
 use super::session::print;
-use super::wanted_args::WantedArgs;
+use super::wanted_args::RecommendationArgs;
 use crate::core::exit::Exit;
 use crate::core::revision::{Revision, canonical};
 use crate::error::CommandResult;
-use crate::source::Here;
+use crate::source::SourceScope;
 
 /// Print the revision of a recommendation
 ///
@@ -15,19 +15,19 @@ use crate::source::Here;
 #[derive(Args, Clone, Debug, Default)]
 pub struct RevisionArgs {
     #[command(flatten)]
-    pub wanted: WantedArgs,
+    pub wanted: RecommendationArgs,
     /// Print the canonical text whose SHA-256 is the revision
-    #[arg(long, help_heading = super::flags::OWN)]
+    #[arg(long, help_heading = super::flags::DEFAULT_HEADING)]
     pub canonical: bool,
 }
 
-pub async fn run(args: &RevisionArgs, here: &Here) -> CommandResult {
-    for decided in args.wanted.read(here, None).await? {
+pub async fn run(args: &RevisionArgs, here: &SourceScope) -> CommandResult {
+    for spec in args.wanted.read(here, None).await? {
         if args.canonical {
-            print(&canonical(&decided.recommendation))?;
+            print(&canonical(&spec.recommendation))?;
         } else {
-            let workload = &decided.recommendation.workload;
-            let revision = Revision::of(&decided.recommendation);
+            let workload = &spec.recommendation.workload;
+            let revision = Revision::of(&spec.recommendation);
             print(&format!("{revision}  {}  {}/{workload}\n", revision.full(), workload.namespace))?;
         }
     }

@@ -5,26 +5,26 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use tokio::time::Instant;
 
-use super::conduct::Task;
+use super::conduct::RunTask;
 use super::credentials::CredentialGuard;
-use super::flags::{KubeFlags, OWN, OutputFlags};
+use super::flags::{DEFAULT_HEADING, KubeFlags, OutputFlags};
 use super::fleet::{self, FleetArgs};
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped};
 use super::session::{Session, warn};
-use super::wanted_args::WantedArgs;
+use super::wanted_args::RecommendationArgs;
 use super::{follow, formats, plan};
-use crate::core::admission::Admission;
-use crate::core::before::{Decided, Facts, first_entries};
-use crate::core::consent::Agreed;
+use crate::core::admission::StartDecision;
+use crate::core::before::{PreflightReport, RunSpec, first_entries};
+use crate::core::consent::ConsentDecision;
 use crate::core::exit::Exit;
 use crate::core::persist::Persist;
 use crate::core::startup::preflight::description;
 use crate::core::status::command;
-use crate::engine::before::Depth;
+use crate::engine::before::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
 use crate::render::plan_view;
 use crate::source::is_url;
-use crate::store::Stored;
+use crate::store::StoredRecord;
 
 /// Roll out a recommendation to the running pods of a workload as a canary
 ///
@@ -35,28 +35,28 @@ use crate::store::Stored;
 #[command(after_help = super::examples::ROLLOUT)]
 pub struct RolloutArgs {
     #[command(flatten)]
-    pub wanted: WantedArgs,
+    pub wanted: RecommendationArgs,
     /// Take over from another process that holds the workload's lease
-    #[arg(long, help_heading = OWN)]
+    #[arg(long, help_heading = DEFAULT_HEADING)]
     pub supersede: bool,
     /// Poll the source during the run, and restart when its recommendation changes
-    #[arg(long, help_heading = OWN)]
+    #[arg(long, help_heading = DEFAULT_HEADING)]
     pub follow: bool,
     /// A reason to store with the run
-    #[arg(long, help_heading = OWN, value_name = "TEXT")]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "TEXT")]
     pub reason: Option<String>,
     /// Stop after this long; the run can be resumed
-    #[arg(long, help_heading = OWN, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
-    #[arg(short, long, help_heading = OWN)]
+    #[arg(short, long, help_heading = DEFAULT_HEADING)]
     pub yes: bool,
     #[command(flatten)]
     pub fleet: FleetArgs,
     /// Only print the plan: client or server
     ///
     /// With server, the resize also passes through the API server's admission control.
-    #[arg(long, help_heading = OWN, value_name = "MODE", value_enum, default_value_t, hide_default_value = true, hide_possible_values = true)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "MODE", value_enum, default_value_t, hide_default_value = true, hide_possible_values = true)]
     pub dry_run: DryRun,
     /// `plan --history`.
     #[arg(skip)]
@@ -74,7 +74,7 @@ pub enum DryRun {
 impl RolloutArgs {
     /// The fleet flags, if any was given.
     pub fn fleet(&self) -> Option<&FleetArgs> {
-        self.fleet.is_asked().then_some(&self.fleet)
+        self.fleet.is_set().then_some(&self.fleet)
     }
 
     /// Loads the recommendations for each cluster. Also returns whether a cluster was skipped.
@@ -83,9 +83,7 @@ impl RolloutArgs {
         for session in &clusters.sessions {
             match self.load(session).await {
                 Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
-                Err(error)
-                    if clusters.sessions.len() > 1 && matches!(error.exit, Exit::RefusedBefore | Exit::Unexpected) =>
-                {
+                Err(error) if clusters.sessions.len() > 1 && matches!(error.exit, Exit::Refused | Exit::Unexpected) => {
                     warn_skipped(session.connection.context.as_deref(), &error);
                     is_partial = true;
                 }
@@ -96,8 +94,8 @@ impl RolloutArgs {
     }
 
     /// Loads the recommendations for one cluster. A downloaded one may only use credentials that the user confirms.
-    pub async fn load(&self, session: &Session) -> CommandResult<Vec<Decided>> {
-        let specs = self.wanted.read(&session.here(), Some(session)).await?;
+    pub async fn load(&self, session: &Session) -> CommandResult<Vec<RunSpec>> {
+        let specs = self.wanted.read(&session.load_context(), Some(session)).await?;
         for spec in specs.iter().filter(|spec| spec.policy.queries_prometheus() || self.history.is_some()) {
             let guard = self.guard(session, spec, &warn);
             if guard.named.is_none() {
@@ -107,20 +105,20 @@ impl RolloutArgs {
         Ok(specs)
     }
 
-    pub fn guard<'a>(&self, session: &'a Session, spec: &'a Decided, warn: Warn<'a>) -> CredentialGuard<'a> {
+    pub fn guard<'a>(&self, session: &'a Session, spec: &'a RunSpec, warn: Warn<'a>) -> CredentialGuard<'a> {
         // Any Prometheus flag replaces all Prometheus settings of the recommendation.
         let is_named = !is_url(&spec.origin) || self.wanted.policy.analysis.prometheus.source().is_some();
         CredentialGuard { session, named: is_named.then_some(&spec.policy.analysis.prometheus), yes: self.yes, warn }
     }
 
-    pub fn target<'a>(&'a self, session: &'a Session, spec: Decided) -> Target<'a> {
+    pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
         Target { session, operation: Operation::Rollout(self, Box::new(spec)) }
     }
 }
 
 pub async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::expect(&output.output, "rollout")?;
-    if args.follow && args.fleet.is_asked() {
+    if args.follow && args.fleet.is_set() {
         return Err(CommandError::usage("--follow takes one workload and no fleet flags"));
     }
     run_in(args, &Clusters::connect(args.fleet(), kube, output, "rollout").await?).await
@@ -132,7 +130,7 @@ pub async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
         follow::expect_followable(args, targets.len())?;
     }
     match &targets[..] {
-        _ if args.fleet.is_asked() => {
+        _ if args.fleet.is_set() => {
             Box::pin(fleet::run(targets, clusters, fleet::Options::rollout(args, is_partial))).await
         }
         _ if args.dry_run != DryRun::None => plan::print_each(&targets).await.map(|_| Exit::Done),
@@ -146,13 +144,13 @@ pub async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
 pub async fn preflight(
     session: &Session,
     args: &RolloutArgs,
-    spec: &Decided,
+    spec: &RunSpec,
     warn: Warn<'_>,
 ) -> CommandResult<Preflight> {
     let read_at = Some(Instant::now());
-    let (facts, version) = session.before().ask_to_write(spec, Depth::Run).await?;
+    let (facts, version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
     warn(&facts.warnings);
-    if let Some(first) = facts.objections(spec).into_iter().next() {
+    if let Some(first) = facts.errors(spec).into_iter().next() {
         return Err(first.into());
     }
     if !facts.has_work(spec) {
@@ -164,33 +162,33 @@ pub async fn preflight(
     }
     let reference = spec.recommendation.workload.clone();
     let metrics = args.guard(session, spec, warn).metrics(&facts.analysis(spec), &reference)?;
-    if let Admission::Continue(run) = facts.admission(spec)
-        && run.started.policy != facts.policy(spec).kept()
+    if let StartDecision::Resume(run) = facts.start_decision(spec)
+        && run.started.policy != facts.policy(spec).for_record()
     {
         warn(&[format!("run {} keeps the settings it was started with", run.started.run)]);
     }
-    let (prompt, warnings) = (prompt(session, spec, &facts), facts.doubts(spec));
+    let (prompt, warnings) = (prompt(session, spec, &facts), facts.prompt_warnings(spec));
     let start = facts.start(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
-    let task = Task {
+    let task = RunTask {
         workload: facts.workload,
         read_at,
-        known: Some(Stored { record: facts.record, version }),
-        agreed: Agreed::No,
+        record: Some(StoredRecord { record: facts.record, version }),
+        confirmation: ConsentDecision::No,
         revision: spec.revision(),
         decide: Box::new(move |record| Ok(first_entries(record, &reference, &start)?)),
         command: None,
         timeout: args.timeout,
         metrics,
-        beside: None,
+        background: None,
     };
     Ok(Preflight::Ready(Box::new(Prepared { task, prompt, warnings })))
 }
 
-fn prompt(session: &Session, spec: &Decided, facts: &Facts) -> String {
-    let (action, policy) = match facts.admission(spec) {
-        Admission::Continue(run) => (format!("Resume run {} of", run.started.run), &run.started.policy),
-        Admission::Supersede(run) => (format!("Supersede run {} of", run.started.run), &spec.policy),
-        Admission::Fresh | Admission::Denied(_) => ("Resize pods of".to_owned(), &spec.policy),
+fn prompt(session: &Session, spec: &RunSpec, facts: &PreflightReport) -> String {
+    let (action, policy) = match facts.start_decision(spec) {
+        StartDecision::Resume(run) => (format!("Resume run {} of", run.started.run), &run.started.policy),
+        StartDecision::Supersede(run) => (format!("Supersede run {} of", run.started.run), &spec.policy),
+        StartDecision::Start | StartDecision::Denied(_) => ("Resize pods of".to_owned(), &spec.policy),
     };
     let context = session.connection.context.as_deref().unwrap_or("none");
     let (workload, plan) = (&spec.recommendation.workload, &facts.plan);
@@ -202,7 +200,7 @@ fn prompt(session: &Session, spec: &Decided, facts: &Facts) -> String {
         Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => " Then an admission policy keeps the values.",
     };
     let startup = policy.verify_startup.map_or(String::new(), |mode| format!(" Startup check: {}.", description(mode)));
-    let minimum = plan.least_time(&spec.policy);
+    let minimum = plan.min_duration(&spec.policy);
     let time = if minimum.is_zero() {
         String::new()
     } else {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValue, TypedValueParser};
 
-use super::evict::in_shell;
+use super::evict::shell_quote;
 use super::flags::choice;
-use super::session::{print, tell};
+use super::session::{print, write_stderr};
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 use crate::sandbox::{Lifecycle, Sandbox, SandboxConfig, Version};
@@ -58,13 +58,13 @@ fn lifecycles() -> impl TypedValueParser<Value = Lifecycle> {
 
 pub async fn run(args: &SandboxArgs) -> CommandResult {
     if !args.listen.ip().is_loopback() {
-        let sentence = format!("{} is not a loopback address: the sandbox has no authentication", args.listen);
-        return Err(CommandError::usage(sentence).hint("use 127.0.0.1:PORT"));
+        let message = format!("{} is not a loopback address: the sandbox has no authentication", args.listen);
+        return Err(CommandError::usage(message).hint("use 127.0.0.1:PORT"));
     }
     let config = SandboxConfig { version: args.kubernetes, lifecycle: args.evictions, ..SandboxConfig::default() };
     let sandbox = Sandbox::start(config).await;
     if args.filename.is_empty() {
-        begin(&sandbox).await?;
+        apply_default_workload(&sandbox).await?;
     }
     for file in &args.filename {
         let named = |what: String| CommandError::usage(format!("{}: {what}", file.display()));
@@ -75,7 +75,7 @@ pub async fn run(args: &SandboxArgs) -> CommandResult {
     let temporary = std::env::temp_dir().join(format!("kapr-sandbox-{}.yaml", std::process::id()));
     let path = args.write_kubeconfig.as_ref().unwrap_or(&temporary);
     served.write_kubeconfig(path)?;
-    tell(&first_words(&format!("http://{}", served.address()), path, args.filename.is_empty()));
+    write_stderr(&startup_message(&format!("http://{}", served.address()), path, args.filename.is_empty()));
     if args.write_kubeconfig.is_none() && !std::io::stdout().is_terminal() {
         print(&served.kubeconfig())?;
     }
@@ -107,16 +107,16 @@ spec:
 ";
 
 /// Applies the default workload and waits until its pods are ready to be resized.
-async fn begin(sandbox: &Sandbox) -> CommandResult<()> {
-    let failed = |what: String| CommandError::say(Exit::Unexpected, format!("the embedded cluster {what}"));
+async fn apply_default_workload(sandbox: &Sandbox) -> CommandResult<()> {
+    let failed = |what: String| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
     sandbox.apply_yaml(WEB).await.map_err(|failure| failed(format!("refused its workload: {}", failure.message)))?;
     let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 8).await;
     ready.map(|_| ()).map_err(|_| failed("timed out waiting for ready pods".to_owned()))
 }
 
 /// The startup message, with commands to try.
-fn first_words(address: &str, kubeconfig: &Path, has_web: bool) -> String {
-    let kubeconfig = in_shell(&kubeconfig.to_string_lossy());
+fn startup_message(address: &str, kubeconfig: &Path, has_web: bool) -> String {
+    let kubeconfig = shell_quote(&kubeconfig.to_string_lossy());
     let next = if has_web {
         "kubectl get pods -n shop\n    kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m --pause 5s"
     } else {

@@ -47,7 +47,7 @@ impl<E: 'static> Screen<E> {
     }
 
     /// Reports an event with the current time.
-    pub fn tell(&self, event: &E) {
+    pub fn report_now(&self, event: &E) {
         self.event(self.clock.now(), event);
     }
 

@@ -20,20 +20,20 @@ use crate::cluster::version::{ServerVersion, server_version};
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::workload::{WorkloadRef, WorkloadView};
-use crate::engine::before::Before;
-use crate::engine::{Appended, Holder, Journal, Traffic};
+use crate::engine::before::PreflightRunner;
+use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult};
-use crate::render::mode::{Mode, OutputFlag, Progress, Surroundings, resolve};
+use crate::render::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
 use crate::render::{Reporter, Streams, live};
-use crate::source::Here;
-use crate::store::{KubeStore, StoreError, Subject};
+use crate::source::SourceScope;
+use crate::store::{KubeStore, RecordOwner, StoreError};
 
 pub struct Session {
     pub connection: Connection,
     pub cluster: KubeCluster,
     pub store: KubeStore,
     pub clock: SystemClock,
-    pub holder: Holder,
+    pub holder: ProcessIdentity,
     pub version: ServerVersion,
     pub output: OutputFlags,
     /// The namespace was named with `-n`.
@@ -42,23 +42,23 @@ pub struct Session {
     /// `--field-manager`.
     pub field_manager: String,
     /// Resizes in flight across all runs in this cluster.
-    pub traffic: Traffic,
+    pub in_flight: InFlightByNode,
     /// The cluster runs inside this process, as in `demo`, so an interrupted run cannot be resumed.
     pub is_embedded: bool,
     terminal: Terminal,
 }
 
 /// From this verbosity on each request is logged, as with kubectl.
-const TRACE_FROM: u8 = 6;
+const TRACE_VERBOSITY: u8 = 6;
 
 /// The minimum width for wrapping. A narrower terminal wraps the lines itself.
-const NARROW: usize = 40;
+const MIN_COLUMNS: usize = 40;
 
 /// The number of workloads from which shared informers are cheaper than a watch for each.
-const MANY: usize = 20;
+const INFORMER_THRESHOLD: usize = 20;
 
 /// Bounds the retries on write conflicts.
-const TRIES: usize = 10;
+const MAX_WRITE_ATTEMPTS: usize = 10;
 
 impl Session {
     /// Connects and reads the server version.
@@ -71,7 +71,7 @@ impl Session {
         // A container often has no passwd entry.
         let user = whoami::username().ok().or_else(|| std::env::var("USER").ok()).unwrap_or_else(unknown);
         let host = whoami::hostname().unwrap_or_else(|_| unknown());
-        let holder = Holder::new(&user, &host);
+        let holder = ProcessIdentity::new(&user, &host);
         let terminal = Terminal::default();
         let invocation = Invocation {
             command: format!("kubectl kapr {verb}"),
@@ -94,20 +94,20 @@ impl Session {
             is_read_only: kube.is_read_only,
             field_manager: kube.field_manager.clone(),
             connection,
-            traffic: Traffic::default(),
+            in_flight: InFlightByNode::default(),
             is_embedded: false,
             terminal,
         })
     }
 
     /// The default namespace and context for loading recommendations.
-    pub fn here(&self) -> Here {
+    pub fn load_context(&self) -> SourceScope {
         let Connection { namespace, context, .. } = &self.connection;
-        Here { namespace: namespace.clone(), is_given: self.is_namespace_given, context: context.clone() }
+        SourceScope { namespace: namespace.clone(), is_explicit: self.is_namespace_given, context: context.clone() }
     }
 
-    pub fn before(&self) -> Before<'_> {
-        Before {
+    pub fn preflight(&self) -> PreflightRunner<'_> {
+        PreflightRunner {
             connection: &self.connection,
             cluster: &self.cluster,
             store: &self.store,
@@ -120,61 +120,60 @@ impl Session {
     }
 
     /// Starts shared informers for the cluster, and for each namespace, that has many of these workloads.
-    pub fn gather<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
+    pub fn start_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
         let mut counts = BTreeMap::<&str, usize>::new();
         for workload in workloads {
             *counts.entry(&workload.namespace).or_default() += 1;
         }
         let all = counts.values().sum();
-        if all >= MANY {
-            self.cluster.gather_around(all);
+        if all >= INFORMER_THRESHOLD {
+            self.cluster.enable_node_informer(all);
         }
-        for (namespace, _) in counts.into_iter().filter(|(_, count)| *count >= MANY) {
-            self.store.gather(namespace);
-            self.cluster.gather(namespace);
+        for (namespace, _) in counts.into_iter().filter(|(_, count)| *count >= INFORMER_THRESHOLD) {
+            self.store.start_informer(namespace);
+            self.cluster.start_informers(namespace);
         }
     }
 
     pub async fn find(&self, reference: &WorkloadRef) -> CommandResult<Option<WorkloadView>> {
-        Ok(self.before().find(reference).await?)
+        Ok(self.preflight().find(reference).await?)
     }
 
     /// Fails if the workload does not exist.
     pub async fn workload(&self, reference: &WorkloadRef) -> CommandResult<WorkloadView> {
-        Ok(self.before().workload(reference).await?)
+        Ok(self.preflight().workload(reference).await?)
     }
 
     pub async fn journal(&self, workload: &WorkloadView) -> Result<Journal, StoreError> {
-        Journal::open(&self.store, Subject::of(workload), &self.holder.operator).await
+        Journal::open(&self.store, RecordOwner::of(workload), &self.holder.operator).await
     }
 
     /// Appends an entry that needs no lease. `entry` is called again after each conflict, and returns `None` to write
     /// nothing.
-    pub async fn note(
+    pub async fn append_entry(
         &self,
         workload: &WorkloadView,
         mut entry: impl FnMut(&Record) -> CommandResult<Option<Entry>>,
     ) -> CommandResult<()> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_WRITE_ATTEMPTS {
             let mut journal = self.journal(workload).await?;
             let Some(entry) = entry(&journal.record)? else { return Ok(()) };
-            if journal.append(&self.store, vec![entry], self.clock.now(), |_| {}).await? == Appended::Done {
+            if journal.append(&self.store, vec![entry], self.clock.now(), |_| {}).await? == AppendResult::Done {
                 warn(journal.removed().as_slice());
                 return Ok(());
             }
         }
-        let sentence = format!("the record of {} keeps changing; try again", workload.reference);
-        Err(CommandError::say(Exit::Unexpected, sentence))
+        let message = format!("the record of {} keeps changing; try again", workload.reference);
+        Err(CommandError::from_message(Exit::Unexpected, message))
     }
 
     /// Refuses a server that has no in-place resize.
-    pub fn expect_resize(&self) -> CommandResult<()> {
+    pub fn require_resize_support(&self) -> CommandResult<()> {
         if self.version.supports_resize() {
             return Ok(());
         }
-        let sentence =
-            format!("the API server is {}: in-place resize needs Kubernetes 1.33 or newer", self.version.git);
-        Err(CommandError::refused(sentence))
+        let message = format!("the API server is {}: in-place resize needs Kubernetes 1.33 or newer", self.version.git);
+        Err(CommandError::refused(message))
     }
 
     /// The output mode, from the flags and the environment.
@@ -185,7 +184,7 @@ impl Session {
     pub fn mode_of(output: &OutputFlags) -> Mode {
         let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != "false");
         let term = std::env::var("TERM").ok();
-        let around = Surroundings {
+        let around = TerminalEnv {
             stdout_is_tty: io::stdout().is_terminal(),
             stderr_is_tty: io::stderr().is_terminal(),
             is_ci: set("CI"),
@@ -216,18 +215,19 @@ impl Session {
 }
 
 fn hooks(level: u8, terminal: Terminal) -> Hooks {
-    let warning: Hook<str> = Arc::new(|text| tell(&format!("Warning: {}\n", crate::render::text::clean(text))));
+    let warning: Hook<str> =
+        Arc::new(|text| write_stderr(&format!("Warning: {}\n", crate::render::text::sanitize(text))));
     let request: Option<Hook<RequestTrace>> =
-        if level >= TRACE_FROM { Some(Arc::new(|trace| tell(&format!("{trace}\n")))) } else { None };
+        if level >= TRACE_VERBOSITY { Some(Arc::new(|trace| write_stderr(&format!("{trace}\n")))) } else { None };
     let plugin: Hook<bool> = Arc::new(move |talks| {
         progress::clear();
-        terminal.lend(*talks);
+        terminal.set_suspended(*talks);
     });
     Hooks { warning: Some(warning), request, plugin: Some(plugin) }
 }
 
 /// The precision of the clock skew that one response gives.
-const CERTAINTY: SignedDuration = SignedDuration::from_secs(3);
+const SKEW_PRECISION: SignedDuration = SignedDuration::from_secs(3);
 
 /// The API server's time, for timestamps that it validates. Tracks clock changes in a long-running process.
 #[derive(Clone)]
@@ -236,30 +236,30 @@ pub struct ServerClock(pub Connection);
 impl Clock for ServerClock {
     fn now(&self) -> Timestamp {
         // The server rejects future timestamps, and a small skew may only be latency.
-        let skew = self.0.clock_skew().filter(|skew| skew.abs() >= CERTAINTY);
+        let skew = self.0.clock_skew().filter(|skew| skew.abs() >= SKEW_PRECISION);
         SystemClock { correction: skew.unwrap_or_default() }.now()
     }
 }
 
 /// Writes to stderr, ignoring errors.
-pub fn tell(text: &str) {
+pub fn write_stderr(text: &str) {
     progress::suspend(|| drop(io::stderr().write_all(text.as_bytes())));
 }
 
 pub fn warn(warnings: &[String]) {
     for warning in warnings {
-        say(&format!("Warning: {}\n", crate::render::text::clean(warning)));
+        write_stderr_wrapped(&format!("Warning: {}\n", crate::render::text::sanitize(warning)));
     }
 }
 
 /// Writes to stderr, wrapped if it is a terminal.
-pub fn say(text: &str) {
-    tell(&crate::render::text::flow(text, stderr_columns()));
+pub fn write_stderr_wrapped(text: &str) {
+    write_stderr(&crate::render::text::wrap_paragraphs(text, stderr_columns()));
 }
 
 /// The width of the terminal on stderr, or `usize::MAX`.
 pub fn stderr_columns() -> usize {
-    crate::render::live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(NARROW))
+    crate::render::live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
 }
 
 /// Writes to stdout. A closed pipe is not an error.

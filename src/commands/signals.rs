@@ -5,49 +5,50 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::screen::Screen;
-use super::session::tell;
-use crate::render::text::clean;
+use super::session::write_stderr;
+use crate::render::text::sanitize;
 
 /// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits.
 pub async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), exit_message: String) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
     if screen.is_embedded() {
-        end(&screen, first, GONE);
+        end(&screen, first, EMBEDDED_EXIT_MESSAGE);
     }
-    screen.tell(&notice);
+    screen.report_now(&notice);
     stop(first);
     let second = signals.next().await;
     end(&screen, second, &exit_message)
 }
 
 /// The exit message for an embedded cluster, where a graceful stop has nothing to save.
-const GONE: &str = "stopped; the embedded cluster was part of this process and is gone; no real cluster was changed";
+const EMBEDDED_EXIT_MESSAGE: &str =
+    "stopped; the embedded cluster was part of this process and is gone; no real cluster was changed";
 
 /// Exits the demo on a signal, even between runs.
-pub async fn end_with_the_cluster() {
+pub async fn exit_demo_on_signal() {
     let Ok(mut signals) = Signals::listen() else { return };
     let signal = signals.next().await;
     // Give an active run time to restore the terminal and exit first.
     tokio::time::sleep(Duration::from_millis(200)).await;
-    leave(signal, GONE)
+    exit_with_signal(signal, EMBEDDED_EXIT_MESSAGE)
 }
 
 fn end<E: 'static>(screen: &Screen<E>, signal: i32, exit_message: &str) -> ! {
     // Hold the lock, so that nothing draws over the exit message.
     let mut reporter = screen.lock();
     let _ = reporter.finish();
-    leave(signal, exit_message)
+    exit_with_signal(signal, exit_message)
 }
 
 /// Prints a message and exits with the signal's exit code.
-pub(super) fn leave(signal: i32, exit_message: &str) -> ! {
-    tell(&format!("{}\n", clean(exit_message)));
+pub(super) fn exit_with_signal(signal: i32, exit_message: &str) -> ! {
+    write_stderr(&format!("{}\n", sanitize(exit_message)));
     std::process::exit(128 + if signal == 1 { 15 } else { signal })
 }
 
 /// Signals within this interval count as one, because `timeout` signals both the process and its group.
-const ONE_WISH: Duration = Duration::from_millis(500);
+const DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// A debounced stream of termination signals.
 pub(super) struct Signals {
@@ -74,7 +75,7 @@ impl Signals {
 }
 
 fn is_new(last: Option<Instant>, now: Instant) -> bool {
-    last.is_none_or(|last| now - last >= ONE_WISH)
+    last.is_none_or(|last| now - last >= DEBOUNCE)
 }
 
 #[cfg(unix)]

@@ -3,22 +3,22 @@
 use clap::Args;
 use futures::future::join_all;
 
-use super::across::{ended, failed_in};
+use super::across::{combined_exit, warn_failed};
 use super::document::{columns, show};
 use super::flags::OutputFormat;
 use super::fleet::ContextsArg;
 use super::formats;
-use super::session::{Session, tell};
+use super::session::{Session, write_stderr};
 use super::status_watch;
 use super::workload_arg::{OptionalWorkloadArg, full_name};
 use crate::clock::Clock;
 use crate::core::exit::Exit;
 use crate::core::status::Status;
 use crate::core::workload::WorkloadRef;
-use crate::engine::{Reader, at_work};
+use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult};
 use crate::render::status_json;
-use crate::render::status_list::{self, Listed};
+use crate::render::status_list::{self, StatusRow};
 use crate::render::status_view::{self, StatusView};
 use crate::store::{KubeStore, Store};
 
@@ -45,7 +45,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "status")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         return if args.watch {
-            status_watch::all(session, args.all_namespaces).await
+            status_watch::watch_records(session, args.all_namespaces).await
         } else {
             list(args, std::slice::from_ref(session)).await
         };
@@ -55,20 +55,20 @@ pub async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     }
     let reader = reader(session);
     let Some(workload) = session.find(&reference).await? else {
-        let left = reader.left_behind(&reference).await?;
+        let left = reader.get_deleted(&reference).await?;
         let Some(status) = left else { return Err(not_found(session, &reference).await) };
         return print_status(session, &status);
     };
-    let status = reader.glance(&workload).await?;
+    let status = reader.get(&workload).await?;
     if args.watch && status.record.active().is_some() {
-        return status_watch::one(session, &reader, workload).await;
+        return status_watch::watch_workload(session, &reader, workload).await;
     }
     print_status(session, &status)
 }
 
 /// The read-only status client.
-pub fn reader(session: &Session) -> Reader<'_, crate::cluster::KubeCluster, KubeStore> {
-    Reader {
+pub fn reader(session: &Session) -> StatusReader<'_, crate::cluster::KubeCluster, KubeStore> {
+    StatusReader {
         cluster: &session.cluster,
         store: &session.store,
         clock: &session.clock,
@@ -80,7 +80,7 @@ pub fn reader(session: &Session) -> Reader<'_, crate::cluster::KubeCluster, Kube
 pub async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
     match session.workload(reference).await {
         Err(error) => error,
-        Ok(_) => CommandError::say(Exit::Unexpected, format!("{reference} was just recreated; try again")),
+        Ok(_) => CommandError::from_message(Exit::Unexpected, format!("{reference} was just recreated; try again")),
     }
 }
 
@@ -103,26 +103,26 @@ pub async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
     let first = &sessions[0];
     formats::expect(&first.output.output, "status")?;
     let (mut all, mut failed) = (Vec::new(), Vec::new());
-    let asked = join_all(sessions.iter().map(|session| listed(session, args.all_namespaces))).await;
+    let asked = join_all(sessions.iter().map(|session| list_records(session, args.all_namespaces))).await;
     for (session, found) in sessions.iter().zip(asked) {
         let context = session.connection.context.clone().filter(|_| sessions.len() > 1);
         match found {
-            Ok(found) => all.extend(found.into_iter().map(|one| Listed { context: context.clone(), ..one })),
+            Ok(found) => all.extend(found.into_iter().map(|one| StatusRow { context: context.clone(), ..one })),
             Err(error) if sessions.len() > 1 => {
-                failed_in(session, &error);
+                warn_failed(session, &error);
                 failed.push(error);
             }
             Err(error) => return Err(error),
         }
     }
-    let exit = ended(failed, sessions)?;
+    let exit = combined_exit(failed, sessions)?;
     let listed = all;
     let text = |_, _| {
         if first.output.output == OutputFormat::Name {
             return listed.iter().map(|one| name_line(&one.workload)).collect();
         }
         if listed.is_empty() {
-            tell(&format!("{}\n", none_recorded(first, args.all_namespaces)));
+            write_stderr(&format!("{}\n", none_recorded(first, args.all_namespaces)));
             return String::new();
         }
         table(first, &listed, args.all_namespaces)
@@ -137,25 +137,25 @@ pub fn none_recorded(session: &Session, all: bool) -> String {
     format!("no runs are recorded{place}")
 }
 
-pub fn table(session: &Session, listed: &[Listed], all: bool) -> String {
+pub fn table(session: &Session, listed: &[StatusRow], all: bool) -> String {
     let wide = session.output.output.name() == "wide";
     status_list::table(listed, all, wide, columns(), session.clock.now())
 }
 
 /// Every record, with the lease of those that have an unfinished run.
-pub async fn listed(session: &Session, all: bool) -> CommandResult<Vec<Listed>> {
+pub async fn list_records(session: &Session, all: bool) -> CommandResult<Vec<StatusRow>> {
     let namespace = (!all).then_some(session.connection.namespace.as_str());
     let records = session.store.list(namespace).await?;
     let rows = records.into_iter().map(|(subject, stored)| async move {
         let busy = stored.as_ref().is_ok_and(|stored| stored.record.active().is_some());
         let lease = if busy { session.store.read_lease(&subject).await } else { Ok(None) };
-        let operator = at_work(lease, session.clock.now());
+        let holder = lease_holder(lease, session.clock.now());
         let record = match stored {
             Ok(stored) => Ok(stored.record),
             Err(crate::store::StoreError::Unreadable { reason, .. }) => Err(reason),
             Err(error) => Err(error.to_string()),
         };
-        Listed { context: None, workload: subject.workload, record, operator }
+        StatusRow { context: None, workload: subject.workload, record, holder }
     });
     let mut listed = join_all(rows).await;
     listed.sort_by(|a, b| a.workload.cmp(&b.workload));

@@ -10,13 +10,13 @@ use sha2::{Digest as _, Sha256};
 
 use super::flags::OutputFormat;
 use super::screen::Screen;
-use super::session::{Session, print, tell};
+use super::session::{Session, print, write_stderr};
 use super::{document, status};
 use crate::core::exit::Exit;
-use crate::core::follow::{Follow, Scenery};
+use crate::core::follow::{RunWatcher, WatchedWorkload};
 use crate::core::status::Status;
 use crate::core::workload::WorkloadView;
-use crate::engine::Reader;
+use crate::engine::StatusReader;
 use crate::error::{CommandError, CommandResult};
 use crate::render::mode::Progress;
 use crate::render::status_json;
@@ -26,21 +26,21 @@ use crate::render::{Streams, reporter};
 use crate::store::KubeStore;
 
 /// How often the records are listed.
-const LIST_EVERY: Duration = Duration::from_secs(2);
+const LIST_INTERVAL: Duration = Duration::from_secs(2);
 
-type KubeReader<'a> = Reader<'a, crate::cluster::KubeCluster, KubeStore>;
+type KubeReader<'a> = StatusReader<'a, crate::cluster::KubeCluster, KubeStore>;
 
 /// Watches one workload until its run ends.
-pub async fn one(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+pub async fn watch_workload(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     match session.output.output {
-        OutputFormat::Json | OutputFormat::Yaml => documents(session, reader, workload).await,
-        OutputFormat::Table | OutputFormat::Wide => events(session, reader, workload).await,
+        OutputFormat::Json | OutputFormat::Yaml => watch_as_documents(session, reader, workload).await,
+        OutputFormat::Table | OutputFormat::Wide => watch_as_events(session, reader, workload).await,
         _ => Err(CommandError::usage("-w requires -o table, json or yaml")),
     }
 }
 
 /// One document for each change.
-async fn documents(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+async fn watch_as_documents(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     let (context, yaml) = (session.connection.context.as_deref(), session.output.output == OutputFormat::Yaml);
     let mut printed = None;
     let mut failed = None;
@@ -49,10 +49,14 @@ async fn documents(session: &Session, reader: &KubeReader<'_>, workload: Workloa
         let mut compared = status_json::json(&view);
         // A lease renewal is not a change.
         compared.fields["holder"]["renewedAt"] = Value::Null;
-        let compared = Sha256::digest(compared.line());
+        let compared = Sha256::digest(compared.to_compact_json());
         if printed.replace(compared) != Some(compared) {
             let value = status_json::json(&view);
-            let text = if yaml { document::yaml(&value).map(|text| format!("---\n{text}")) } else { Ok(value.line()) };
+            let text = if yaml {
+                document::yaml(&value).map(|text| format!("---\n{text}"))
+            } else {
+                Ok(value.to_compact_json())
+            };
             if let Err(error) = text.and_then(|text| print(&text)) {
                 failed = Some(error);
                 return ControlFlow::Break(());
@@ -65,24 +69,24 @@ async fn documents(session: &Session, reader: &KubeReader<'_>, workload: Workloa
 }
 
 /// Shows the same view as the process that drives the run.
-async fn events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+async fn watch_as_events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
     let screen = screen(session);
-    let mut watched = Scenery {
+    let mut watched = WatchedWorkload {
         workload: workload.reference.clone(),
         context: session.connection.context.clone(),
         template: workload.template.clone(),
     };
-    let mut follow = Follow::default();
+    let mut follow = RunWatcher::default();
     let mut lost = None;
     let mut show = |status: &Status, now: Timestamp, workload: Option<&WorkloadView>| {
         if let Some(workload) = workload {
             watched.template.clone_from(&workload.template);
         }
-        let (Some(run), Some(seen)) = (&status.record.run, &status.survey) else {
+        let (Some(run), Some(seen)) = (&status.record.run, &status.inspection) else {
             lost = Some(status.gone.clone().unwrap_or_else(|| "the record is gone".to_owned()));
             return ControlFlow::Break(());
         };
-        for (at, event) in follow.next(&watched, run, seen, now) {
+        for (at, event) in follow.events_since_last(&watched, run, seen, now) {
             screen.event(at, &event);
         }
         if follow.is_over() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -90,7 +94,7 @@ async fn events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadVi
     let ended = screen.during(until_interrupt(Box::pin(reader.watch(workload, &mut show)))).await;
     let finished = screen.finish();
     if let Some(why) = lost {
-        tell(&format!("{}\n", crate::render::text::clean(&why)));
+        write_stderr(&format!("{}\n", crate::render::text::sanitize(&why)));
     }
     let exit = ended?;
     finished?;
@@ -117,30 +121,30 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
 }
 
 /// Lists the records of one or all namespaces, then prints each one that changes.
-pub async fn all(session: &Session, all: bool) -> CommandResult {
+pub async fn watch_records(session: &Session, all: bool) -> CommandResult {
     let mut printed = std::collections::BTreeMap::new();
     let (mut first, mut waits) = (true, false);
     loop {
-        let mut listed = status::listed(session, all).await?;
+        let mut listed = status::list_records(session, all).await?;
         listed.retain(|one| {
             let value = status_list::item(one);
             printed.insert(one.workload.clone(), value.clone()) != Some(value)
         });
         if first && listed.is_empty() && !std::mem::replace(&mut waits, true) {
-            tell(&format!("{}; waiting for one (Ctrl-C to stop)\n", status::none_recorded(session, all)));
+            write_stderr(&format!("{}; waiting for one (Ctrl-C to stop)\n", status::none_recorded(session, all)));
         }
         if !listed.is_empty() {
             print(&rows(session, &listed, all, first)?)?;
             first = false;
         }
         tokio::select! {
-            () = tokio::time::sleep(LIST_EVERY) => {}
+            () = tokio::time::sleep(LIST_INTERVAL) => {}
             _ = tokio::signal::ctrl_c() => return Ok(Exit::Interrupted),
         }
     }
 }
 
-fn rows(session: &Session, listed: &[status_list::Listed], all: bool, first: bool) -> CommandResult<String> {
+fn rows(session: &Session, listed: &[status_list::StatusRow], all: bool, first: bool) -> CommandResult<String> {
     match session.output.output {
         OutputFormat::Json => {
             Ok(listed.iter().flat_map(|one| [status_list::item(one).to_string(), "\n".into()]).collect())

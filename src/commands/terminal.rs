@@ -13,7 +13,7 @@ struct State {
     to: Box<dyn Write + Send>,
     /// Whether a view is on screen.
     drawn: bool,
-    lent: bool,
+    suspended: bool,
 }
 
 impl Default for Terminal {
@@ -24,7 +24,7 @@ impl Default for Terminal {
 
 impl Terminal {
     fn over(to: Box<dyn Write + Send>) -> Self {
-        Self(Arc::new(Mutex::new(State { to, drawn: false, lent: false })))
+        Self(Arc::new(Mutex::new(State { to, drawn: false, suspended: false })))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -32,14 +32,14 @@ impl Terminal {
     }
 
     /// Suspends or resumes the live view.
-    pub fn lend(&self, lent: bool) {
+    pub fn set_suspended(&self, lent: bool) {
         let mut state = self.lock();
         if lent && state.drawn {
             // Write errors mean that the terminal is gone, so there is nothing to restore.
             let _ = state.to.write_all(RESTORE.as_bytes()).and_then(|()| state.to.flush());
             state.drawn = false;
         }
-        state.lent = lent;
+        state.suspended = lent;
     }
 }
 
@@ -47,7 +47,7 @@ impl Terminal {
 impl Write for Terminal {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         let mut state = self.lock();
-        if !state.lent {
+        if !state.suspended {
             state.to.write_all(text)?;
             state.drawn = text != RESTORE.as_bytes();
         }
@@ -95,12 +95,12 @@ mod tests {
         let terminal = Terminal::over(Box::new(screen.clone()));
         let mut live = Live::new(Sink::new(Box::new(terminal.clone())), Box::new(|| Some((80, 10))), false);
         let mut now = jiff::Timestamp::UNIX_EPOCH;
-        let reason = WaitReason::Holder { workload: "deployment/web".to_owned(), holder: "eve".to_owned() };
+        let reason = WaitReason::Lease { workload: "deployment/web".to_owned(), holder: "eve".to_owned() };
         live.event(now, &Event::Waiting { on: Some(WaitingOn { reason, since: now, until: None }) });
         let view = screen.text();
         assert!(view.contains("deployment/web"), "{view}");
 
-        terminal.lend(true);
+        terminal.set_suspended(true);
         assert_eq!(screen.text().trim(), "");
         assert!(!screen.0.lock().unwrap().screen().hide_cursor());
         screen.write_all(b"Password for ann: ").unwrap();
@@ -109,7 +109,7 @@ mod tests {
         assert_eq!(screen.text().trim_end(), "Password for ann:");
         screen.write_all(b"\r\n").unwrap();
 
-        terminal.lend(false);
+        terminal.set_suspended(false);
         live.tick(now + TICK * 20);
         let after = screen.text();
         assert!(after.starts_with("Password for ann: \n") && after.matches("deployment/web").count() == 1, "{after}");

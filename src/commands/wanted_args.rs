@@ -6,23 +6,23 @@ use std::sync::{Mutex, PoisonError};
 use clap::{Args, ValueHint};
 
 use super::policy_flags::PolicyFlags;
-use super::session::{Session, tell};
+use super::session::{Session, write_stderr};
 use super::workload_arg::parse;
-use crate::cluster::scalers::scalers;
+use crate::cluster::scalers::list_hpas;
 use crate::cluster::{Cluster as _, names};
 use crate::core::advice;
-use crate::core::before::Decided;
+use crate::core::before::RunSpec;
 use crate::core::exit::Exit;
 use crate::core::policy::Policy;
-use crate::core::recommendation::{Recommendation, is_name};
-use crate::core::resources::{ContainerResources, set_flags, words};
-use crate::core::scaler::{Spared, spare};
+use crate::core::recommendation::{Recommendation, is_valid_name};
+use crate::core::resources::{ContainerResources, format_values, set_flags};
+use crate::core::scaler::{AutoscaledValues, exclude_autoscaled};
 use crate::core::status::command;
 use crate::core::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult};
-use crate::render::text::clean;
+use crate::render::text::sanitize;
 use crate::source::set::names_no_container;
-use crate::source::{Here, Origin, Sources, Wanted, document, from_set, load};
+use crate::source::{LoadedRecommendation, Origin, SourceScope, Sources, document, from_set, load};
 
 /// The source of the recommendations.
 #[derive(Args, Clone, Debug, Default)]
@@ -64,7 +64,7 @@ pub struct SourceArgs {
 }
 
 #[derive(Args, Clone, Debug, Default)]
-pub struct WantedArgs {
+pub struct RecommendationArgs {
     #[command(flatten)]
     pub source: SourceArgs,
     #[command(flatten)]
@@ -78,7 +78,11 @@ impl SourceArgs {
     }
 
     /// Loads at least one recommendation. With a session, a recommender's output is fitted to the workload.
-    pub async fn read(&self, here: &Here, session: Option<&Session>) -> CommandResult<Vec<Wanted>> {
+    pub async fn read(
+        &self,
+        here: &SourceScope,
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<LoadedRecommendation>> {
         let namespace = &here.namespace;
         let named = if self.workload.is_empty() { None } else { Some(parse(&self.workload, namespace)?) };
         let mut wanted = self.read_any(here, named.as_ref(), session).await?;
@@ -94,10 +98,10 @@ impl SourceArgs {
         let are_many = named.is_none() && wanted.len() > 1;
         for mut one in wanted {
             let is_one_of_many = one.advice.is_some() && are_many && !self.strict;
-            match fit(&mut one, session, self.say()).await {
+            match fit(&mut one, session, self.notice()).await {
                 Ok(()) => fitted.push(one),
-                Err(error) if is_one_of_many && error.exit == Exit::RefusedBefore => {
-                    (self.say())(&format!("skipped from {}: {}", one.origin, error.error));
+                Err(error) if is_one_of_many && error.exit == Exit::Refused => {
+                    (self.notice())(&format!("skipped from {}: {}", one.origin, error.error));
                     refused.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
@@ -109,43 +113,43 @@ impl SourceArgs {
         }
     }
 
-    fn say(&self) -> fn(&str) {
-        if self.quiet { |_| {} } else { |text| tell(&format!("{}\n", clean(text))) }
+    fn notice(&self) -> fn(&str) {
+        if self.quiet { |_| {} } else { |text| write_stderr(&format!("{}\n", sanitize(text))) }
     }
 
     async fn read_any(
         &self,
-        here: &Here,
+        scope: &SourceScope,
         named: Option<&WorkloadRef>,
         session: Option<&Session>,
-    ) -> CommandResult<Vec<Wanted>> {
-        let namespace = &here.namespace;
+    ) -> CommandResult<Vec<LoadedRecommendation>> {
+        let namespace = &scope.namespace;
         match (self.filename.as_slice(), self.set.as_slice(), &self.from) {
             ([], [], None) => {
-                let sentence = "no recommendation was given: pass a file with -f, or values with --set";
+                let message = "no recommendation was given: pass a file with -f, or values with --set";
                 let workload = named.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
                 let values = "--set app=requests.cpu=250m,limits.memory=256Mi";
-                Err(CommandError::usage(sentence)
+                Err(CommandError::usage(message)
                     .hint(format!("such as: kubectl kapr plan {workload} -n {namespace} {values}")))
             }
             ([], set, None) => {
                 let workload = named.cloned().ok_or_else(|| {
                     CommandError::usage("--set needs the workload: write TYPE/NAME, such as deployment/web")
                 })?;
-                Ok(vec![from_set(&named_values(set, &workload, session).await?, workload)?])
+                Ok(vec![from_set(&with_container_names(set, &workload, session).await?, workload)?])
             }
             ([], [], Some(from)) => from_cluster(from, namespace, session).await,
             (files, [], None) => {
                 let sources = Sources {
                     files,
                     recursive: self.recursive,
-                    notice: self.say(),
-                    here,
-                    checked: self.checked || session.is_some(),
+                    notice: self.notice(),
+                    scope,
+                    validates_containers: self.checked || session.is_some(),
                     strict: self.strict,
                     named,
                 };
-                Ok(load(&sources, &mut Piped::default()).await?)
+                Ok(load(&sources, &mut ReplayedStdin::default()).await?)
             }
             _ => Err(CommandError::usage("-f, --set and --from are mutually exclusive")),
         }
@@ -153,20 +157,23 @@ impl SourceArgs {
 }
 
 /// Adds the container name to `--set` values that omit it, if the workload has only one container.
-async fn named_values(set: &[String], workload: &WorkloadRef, session: Option<&Session>) -> CommandResult<Vec<String>> {
+async fn with_container_names(
+    set: &[String],
+    workload: &WorkloadRef,
+    session: Option<&Session>,
+) -> CommandResult<Vec<String>> {
     let Some(nameless) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
     let Some(session) = session else {
-        let sentence =
-            format!("--set {nameless:?} names no container, and this command cannot look it up in a cluster");
-        return Err(CommandError::usage(sentence).hint(format!("with the container app: --set app={nameless}")));
+        let message = format!("--set {nameless:?} names no container, and this command cannot look it up in a cluster");
+        return Err(CommandError::usage(message).hint(format!("with the container app: --set app={nameless}")));
     };
     // Fails with a helpful error if the workload does not exist.
     session.workload(workload).await?;
     let containers = names::containers(&session.connection, workload).await?;
     let [only] = containers.as_slice() else {
-        let sentence = format!("--set {nameless:?} names no container, and {workload} has {}", containers.join(", "));
+        let message = format!("--set {nameless:?} names no container, and {workload} has {}", containers.join(", "));
         let first = containers.first().map_or("app", String::as_str);
-        return Err(CommandError::usage(sentence).hint(format!("such as: --set {first}={nameless}")));
+        return Err(CommandError::usage(message).hint(format!("such as: --set {first}={nameless}")));
     };
     let named = |text: &String| if names_no_container(text) { format!("{only}={text}") } else { text.clone() };
     Ok(set.iter().map(named).collect())
@@ -174,11 +181,11 @@ async fn named_values(set: &[String], workload: &WorkloadRef, session: Option<&S
 
 /// Replays standard input from the start, so that each cluster reads the same recommendations.
 #[derive(Default)]
-struct Piped {
+struct ReplayedStdin {
     read: usize,
 }
 
-impl Read for Piped {
+impl Read for ReplayedStdin {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         static CAME: Mutex<Vec<u8>> = Mutex::new(Vec::new());
         let mut came = CAME.lock().unwrap_or_else(PoisonError::into_inner);
@@ -195,9 +202,13 @@ impl Read for Piped {
 }
 
 /// Loads `--from`, with the same parser as for files.
-async fn from_cluster(from: &str, namespace: &str, session: Option<&Session>) -> CommandResult<Vec<Wanted>> {
+async fn from_cluster(
+    from: &str,
+    namespace: &str,
+    session: Option<&Session>,
+) -> CommandResult<Vec<LoadedRecommendation>> {
     const TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "verticalpodautoscalers"];
-    let name = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_name(name, 253));
+    let name = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_valid_name(name, 253));
     let Some((_, name)) = name else {
         return Err(CommandError::usage(format!("--from {from:?}: write vpa/NAME")));
     };
@@ -205,7 +216,7 @@ async fn from_cluster(from: &str, namespace: &str, session: Option<&Session>) ->
         return Err(CommandError::usage("--from requires a cluster, and this command runs offline")
             .hint(format!("save `kubectl get vpa {name} -o yaml` to a file and pass it with -f")));
     };
-    let text = session.cluster.autoscaler(namespace, name).await.map_err(|error| {
+    let text = session.cluster.vpa(namespace, name).await.map_err(|error| {
         CommandError::from(error).hint("without a VerticalPodAutoscaler: pass a file with -f, or values with --set")
     })?;
     let text = text.ok_or_else(|| {
@@ -215,15 +226,15 @@ async fn from_cluster(from: &str, namespace: &str, session: Option<&Session>) ->
     // Omit the position, which is meaningless in a single line of JSON.
     let refused = |why: &str| CommandError::refused(format!("vpa/{name}: {why}"));
     let found = document::read(&format!("vpa/{name}"), &text, namespace);
-    let found = found.map_err(|complaint| refused(complaint.sentence()))?;
+    let found = found.map_err(|diagnostic| refused(diagnostic.message()))?;
     match found.unusable.first() {
-        Some(unusable) => Err(refused(&unusable.why.text)),
-        None => Ok(found.wanted),
+        Some(unusable) => Err(refused(&unusable.error.text)),
+        None => Ok(found.recommendations),
     }
 }
 
 /// Fits a recommender's output to the workload's containers and the namespace's `LimitRange`s.
-async fn fit(one: &mut Wanted, session: &Session, say: fn(&str)) -> CommandResult<()> {
+async fn fit(one: &mut LoadedRecommendation, session: &Session, say: fn(&str)) -> CommandResult<()> {
     let Some(advice) = one.advice.take() else { return Ok(()) };
     let workload = session.workload(&one.recommendation.workload).await?;
     let (origin, reference) = (&one.origin, &workload.reference);
@@ -249,11 +260,11 @@ async fn fit(one: &mut Wanted, session: &Session, say: fn(&str)) -> CommandResul
         ));
     }
     let mut advised = advised.clone();
-    if advice.fits_range {
+    if advice.caps_to_limit_range {
         // If the range is unreadable, the server dry run reports violations instead.
         let range = session.cluster.limit_range(&reference.namespace).await.unwrap_or_default();
-        have = range.completed(&have);
-        let (fitted, changed) = range.fit(&advised, &have, &advice.limits_follow);
+        have = range.with_defaults(&have);
+        let (fitted, changed) = range.cap(&advised, &have, &advice.proportional_limits);
         if !changed.is_empty() {
             let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             let namespace = &reference.namespace;
@@ -261,31 +272,31 @@ async fn fit(one: &mut Wanted, session: &Session, say: fn(&str)) -> CommandResul
         }
         advised = fitted;
     }
-    let mut advised = advice.fit(&advised, &have);
-    leave_to_scalers(session, origin, reference, &mut advised, say).await?;
+    let mut advised = advice.adapt(&advised, &have);
+    skip_hpa_requests(session, origin, reference, &mut advised, say).await?;
     one.recommendation = Recommendation::new(workload.reference.clone(), advised)
         .map_err(|error| CommandError::refused(format!("{}: {error}", one.origin)))?;
     Ok(())
 }
 
 /// Drops and reports the requests that an HPA scales on. Fails if nothing remains.
-async fn leave_to_scalers(
+async fn skip_hpa_requests(
     session: &Session,
     origin: &Origin,
     reference: &WorkloadRef,
     advised: &mut ContainerResources,
     say: fn(&str),
 ) -> CommandResult<()> {
-    let scalers = scalers(&session.connection.read, reference).await.unwrap_or_else(|error| {
+    let scalers = list_hpas(&session.connection.read, reference).await.unwrap_or_else(|error| {
         say(&format!("cannot determine whether an autoscaler scales {reference} on what {origin} recommends: {error}"));
         Vec::new()
     });
-    let Some(Spared { values, by }) = spare(&scalers, advised) else { return Ok(()) };
+    let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&scalers, advised) else { return Ok(()) };
     let anyway = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
-    let values = words(&values);
+    let values = format_values(&values);
     if advised.is_empty() {
-        let sentence = format!("{by} scales {reference} on all that {origin} recommends: {values}");
-        return Err(CommandError::refused(sentence).hint(anyway));
+        let message = format!("{by} scales {reference} on all that {origin} recommends: {values}");
+        return Err(CommandError::refused(message).hint(anyway));
     }
     say(&format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {anyway}"));
     Ok(())
@@ -297,20 +308,20 @@ pub async fn injected(session: &Session, workload: &WorkloadView) -> CommandResu
     Ok(advice::injected(&workload.template, pods.iter().filter(|pod| workload.owns(pod))))
 }
 
-impl WantedArgs {
+impl RecommendationArgs {
     /// Loads at least one recommendation and resolves its policy from flags, file and defaults.
-    pub async fn read(&self, here: &Here, session: Option<&Session>) -> CommandResult<Vec<Decided>> {
+    pub async fn read(&self, here: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
         let flags = self.policy.patch();
         let wanted = self.source.read(here, session).await?;
-        let decided = wanted.into_iter().map(|one| Decided {
-            policy: flags.over(one.policy.over(Policy::default())),
+        let spec = wanted.into_iter().map(|one| RunSpec {
+            policy: flags.apply_to(one.policy.apply_to(Policy::default())),
             recommendation: one.recommendation,
             origin: one.origin.to_string(),
         });
-        let decided = decided.collect::<Vec<_>>();
-        match decided.iter().find_map(|one| one.policy.analysis.complaint()) {
-            Some(complaint) => Err(CommandError::usage(format!("analysis: {complaint}"))),
-            None => Ok(decided),
+        let spec = spec.collect::<Vec<_>>();
+        match spec.iter().find_map(|one| one.policy.analysis.validation_error()) {
+            Some(diagnostic) => Err(CommandError::usage(format!("analysis: {diagnostic}"))),
+            None => Ok(spec),
         }
     }
 }

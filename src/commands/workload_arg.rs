@@ -3,8 +3,8 @@
 use clap::Args;
 
 use super::familiar::UNDO;
-use crate::core::persist::owner::written_type;
-use crate::core::recommendation::is_name;
+use crate::core::persist::owner::managed_type_error;
+use crate::core::recommendation::is_valid_name;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 use crate::error::CommandError;
 
@@ -76,19 +76,19 @@ pub fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandEr
             .hint(format!("to find it: kubectl describe pod {name} | grep 'Controlled By'")));
     }
     let known = WorkloadKind::parse(kind);
-    if let Some(objection) = written_type(kind, name).filter(|_| known.is_none()) {
-        return Err(objection.into());
+    if let Some(error) = managed_type_error(kind, name).filter(|_| known.is_none()) {
+        return Err(error.into());
     }
     let known = known.ok_or_else(|| {
-        let sentence = format!(
+        let message = format!(
             "{kind:?} cannot be resized in place: known types are deployment, statefulset, daemonset, replicaset, job and rollout"
         );
-        CommandError::usage(sentence)
+        CommandError::usage(message)
     })?;
     if name.is_empty() || name.contains('/') {
         return Err(nameless());
     }
-    if !is_name(name, 253) {
+    if !is_valid_name(name, 253) {
         return Err(CommandError::usage(format!(
             "{name:?} is not a valid name: lower-case letters, digits, '-' and '.' only, at most 253 characters"
         )));

@@ -4,11 +4,11 @@ use super::journal::{Denial, Record, Run, Stage};
 use super::revision::Revision;
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum Admission<'a> {
+pub enum StartDecision<'a> {
     /// No run is active.
-    Fresh,
+    Start,
     /// The same revision is active: resume it.
-    Continue(&'a Run),
+    Resume(&'a Run),
     /// Another revision is active: supersede it.
     Supersede(&'a Run),
     /// The revision failed on this workload.
@@ -16,34 +16,34 @@ pub enum Admission<'a> {
 }
 
 /// The active revision is resumed even while it rolls back, because its denial is only written when the run ends.
-pub fn admit<'a>(record: &'a Record, revision: &Revision) -> Admission<'a> {
+pub fn decide_start<'a>(record: &'a Record, revision: &Revision) -> StartDecision<'a> {
     match record.active() {
-        Some(run) if run.started.revision == *revision => Admission::Continue(run),
+        Some(run) if run.started.revision == *revision => StartDecision::Resume(run),
         active => match (record.denial(revision), active) {
-            (Some(denial), _) => Admission::Denied(denial),
-            (None, Some(run)) => Admission::Supersede(run),
-            (None, None) => Admission::Fresh,
+            (Some(denial), _) => StartDecision::Denied(denial),
+            (None, Some(run)) => StartDecision::Supersede(run),
+            (None, None) => StartDecision::Start,
         },
     }
 }
 
 /// Whether the run is active, or ended with pods still at its values.
 pub fn can_roll_back(run: &Run) -> bool {
-    use super::rollout::outcome::Ending;
+    use super::rollout::outcome::RunOutcome;
     match &run.stage {
         Stage::Stepping { .. }
         | Stage::Pausing { .. }
         | Stage::Analyzing { .. }
         | Stage::Persisting { .. }
         | Stage::RollingBack { .. } => true,
-        Stage::Ended { ending, .. } => match ending {
-            Ending::ValidatedWithoutPersistence
-            | Ending::ValidatedAwaitingPersistence
-            | Ending::RollbackIncomplete { .. }
-            | Ending::Aborted { .. } => true,
+        Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence
+            | RunOutcome::ValidatedAwaitingPersistence
+            | RunOutcome::RollbackIncomplete { .. }
+            | RunOutcome::Aborted { .. } => true,
             // If something other than `adopt` changed the template, new pods would get the values again.
-            Ending::Persisted => run.adoption.is_some(),
-            Ending::RolledBack { .. } | Ending::Superseded { .. } => false,
+            RunOutcome::Persisted => run.adoption.is_some(),
+            RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => false,
         },
     }
 }

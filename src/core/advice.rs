@@ -4,24 +4,25 @@
 use std::collections::BTreeSet;
 
 use super::pod::{ContainerRole, PodView};
-use super::resources::{ContainerResources, Key, Resources};
+use super::resources::{ContainerResources, ResourceKey, Resources};
 
 /// How to adapt a recommender's output.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Advice {
+pub struct RecommenderOptions {
     /// Containers that keep their limit-to-request ratio, like `controlledValues: RequestsAndLimits` of a
     /// `VerticalPodAutoscaler`.
-    pub limits_follow: BTreeSet<String>,
+    pub proportional_limits: BTreeSet<String>,
     /// The recommender expects its requests to be capped to the namespace's `LimitRange`.
-    pub fits_range: bool,
+    pub caps_to_limit_range: bool,
 }
 
-impl Advice {
+impl RecommenderOptions {
     /// The values for the containers that the template has.
-    pub fn fit(&self, advised: &ContainerResources, template: &ContainerResources) -> ContainerResources {
+    pub fn adapt(&self, advised: &ContainerResources, template: &ContainerResources) -> ContainerResources {
         let there = advised.iter().filter_map(|(name, values)| Some((name, values, template.get(name)?)));
         let fitted = there.map(|(name, values, have)| {
-            let limits = if self.limits_follow.contains(name) { limits(values, have) } else { Resources::default() };
+            let limits =
+                if self.proportional_limits.contains(name) { limits(values, have) } else { Resources::default() };
             (name.clone(), limits.overlaid(values))
         });
         fitted.collect()
@@ -42,7 +43,7 @@ pub fn injected<'a>(template: &ContainerResources, pods: impl Iterator<Item = &'
 /// The template's limits, scaled with the requests. No limit is added, and a missing request defaults to the limit.
 fn limits(values: &Resources, have: &Resources) -> Resources {
     let mut out = Resources::default();
-    for (request, limit) in Key::PAIRS {
+    for (request, limit) in ResourceKey::PAIRS {
         // A limit of 0 means no limit.
         let old_limit = have.get(limit).filter(|limit| *limit > 0);
         let (Some(new), Some(old_limit)) = (values.get(request), old_limit) else { continue };
@@ -80,9 +81,10 @@ mod tests {
     fn limits_keep_their_proportion(#[case] template: &str, #[case] want: &str) {
         let advised = containers(&[("app", "requests.cpu=250m"), ("gone", "requests.cpu=1")]);
         let template = containers(&[("app", template), ("log", "")]);
-        let advice = Advice { limits_follow: ["app".to_owned()].into(), ..Advice::default() };
-        assert_eq!(advice.fit(&advised, &template), containers(&[("app", want)]));
-        let alone = Advice::default().fit(&advised, &template);
+        let advice =
+            RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
+        assert_eq!(advice.adapt(&advised, &template), containers(&[("app", want)]));
+        let alone = RecommenderOptions::default().adapt(&advised, &template);
         assert_eq!(alone["app"], block("requests.cpu=250m"));
     }
 }

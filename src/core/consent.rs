@@ -2,47 +2,49 @@
 
 /// The flags that answer the prompt in advance.
 #[derive(Clone, Copy, Debug)]
-pub struct Consent {
+pub struct ConsentFlags {
     pub yes: bool,
     pub supersede: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Agreed {
+pub enum ConsentDecision {
     No,
     Yes,
     /// Also allows asking the lease holder to stop.
-    TakeOver(Rival),
+    TakeOver(SupersedeScope),
 }
 
 /// The lease holder that may be superseded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Rival {
-    Anybody,
+pub enum SupersedeScope {
+    AnyHolder,
     /// The holder that the prompt named.
     Named(String),
 }
 
-impl Consent {
+impl ConsentFlags {
     /// An interactive yes supersedes the holder that the prompt `named`. `--yes` alone does not: a script must not stop
     /// a run that it knows nothing about.
-    pub fn given(self, answer: bool, named: Option<&str>) -> Agreed {
+    pub fn resolve(self, answer: bool, named: Option<&str>) -> ConsentDecision {
         match (answer, self.supersede, named) {
-            (false, _, _) => Agreed::No,
-            (true, true, _) => Agreed::TakeOver(Rival::Anybody),
-            (true, false, Some(holder)) if !self.yes => Agreed::TakeOver(Rival::Named(holder.to_owned())),
-            (true, false, _) => Agreed::Yes,
+            (false, _, _) => ConsentDecision::No,
+            (true, true, _) => ConsentDecision::TakeOver(SupersedeScope::AnyHolder),
+            (true, false, Some(holder)) if !self.yes => {
+                ConsentDecision::TakeOver(SupersedeScope::Named(holder.to_owned()))
+            }
+            (true, false, _) => ConsentDecision::Yes,
         }
     }
 }
 
-impl Agreed {
+impl ConsentDecision {
     /// Whether this holder may be superseded.
-    pub fn covers(&self, holder: &str) -> bool {
+    pub fn may_supersede(&self, holder: &str) -> bool {
         match self {
             Self::No | Self::Yes => false,
-            Self::TakeOver(Rival::Anybody) => true,
-            Self::TakeOver(Rival::Named(named)) => named == holder,
+            Self::TakeOver(SupersedeScope::AnyHolder) => true,
+            Self::TakeOver(SupersedeScope::Named(named)) => named == holder,
         }
     }
 }
@@ -67,10 +69,10 @@ mod tests {
         #[case] named: Option<&str>,
         #[case] want: &str,
     ) {
-        let consent = Consent { yes: flags.contains("yes"), supersede: flags.contains("supersede") };
-        let agreed = consent.given(answer, named);
-        let stopped = ["ann", "bob"].into_iter().filter(|holder| agreed.covers(holder)).collect::<Vec<_>>();
+        let consent = ConsentFlags { yes: flags.contains("yes"), supersede: flags.contains("supersede") };
+        let agreed = consent.resolve(answer, named);
+        let stopped = ["ann", "bob"].into_iter().filter(|holder| agreed.may_supersede(holder)).collect::<Vec<_>>();
         assert_eq!(stopped.join(" "), want);
-        assert_eq!(agreed == Agreed::No, !answer);
+        assert_eq!(agreed == ConsentDecision::No, !answer);
     }
 }

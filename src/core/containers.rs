@@ -11,16 +11,16 @@ pub struct Containers(Box<[(Arc<str>, ContainerView)]>);
 
 impl Containers {
     pub fn get(&self, name: &str) -> Option<&ContainerView> {
-        self.place(name).ok().map(|at| &self.0[at].1)
+        self.search(name).ok().map(|at| &self.0[at].1)
     }
 
     pub fn get_mut(&mut self, name: &str) -> Option<&mut ContainerView> {
-        self.place(name).ok().map(|at| &mut self.0[at].1)
+        self.search(name).ok().map(|at| &mut self.0[at].1)
     }
 
     /// Adds a container, or replaces the one of that name.
     pub fn insert(&mut self, name: &str, view: ContainerView) {
-        match self.place(name) {
+        match self.search(name) {
             Ok(at) => self.0[at].1 = view,
             Err(at) => {
                 let mut all = std::mem::take(&mut self.0).into_vec();
@@ -42,7 +42,7 @@ impl Containers {
         self.0.iter_mut().map(|(_, view)| view)
     }
 
-    fn place(&self, name: &str) -> Result<usize, usize> {
+    fn search(&self, name: &str) -> Result<usize, usize> {
         self.0.binary_search_by(|(own, _)| (**own).cmp(name))
     }
 }

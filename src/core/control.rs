@@ -1,11 +1,11 @@
 //! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
 
 use super::admission::can_roll_back;
-use super::journal::{Entry, Fate, Record, Run, Stage};
-use super::preemption::WayBack;
+use super::journal::{Entry, PodDisposition, Record, Run, Stage};
+use super::preemption::RollbackCapacity;
 use super::rollout::cause::Cause;
 use super::rollout::observation::Command;
-use super::rollout::outcome::Ending;
+use super::rollout::outcome::RunOutcome;
 
 /// An action on a recorded run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -81,12 +81,12 @@ impl ControlAction {
     pub fn select(self, record: &Record, skip_analysis: bool) -> Result<(&Run, ControlIntent), ControlError> {
         let run = record.run.as_ref().ok_or(ControlError::NoRun)?;
         let (number, is_rollback) = (run.started.run, self == Self::RollBack);
-        if let Stage::Ended { ending, .. } = &run.stage
+        if let Stage::Ended { outcome, .. } = &run.stage
             && !(is_rollback && can_roll_back(run))
         {
-            return Err(if matches!(ending, Ending::RolledBack { .. }) {
+            return Err(if matches!(outcome, RunOutcome::RolledBack { .. }) {
                 ControlError::RolledBack { run: number }
-            } else if is_rollback && matches!(ending, Ending::Persisted) {
+            } else if is_rollback && matches!(outcome, RunOutcome::Persisted) {
                 ControlError::Persisted { run: number }
             } else {
                 ControlError::Ended { run: number }
@@ -105,7 +105,7 @@ impl ControlAction {
     /// Whether the action moves pods back to their old values.
     pub const fn restores(self, run: &Run) -> bool {
         match self {
-            Self::Resume => matches!(run.stage, Stage::RollingBack { keeps: false, .. }),
+            Self::Resume => matches!(run.stage, Stage::RollingBack { is_abort: false, .. }),
             Self::RollBack => true,
             Self::Abort => false,
         }
@@ -133,7 +133,7 @@ impl ControlIntent {
             Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
             // The state machine only continues active runs, so a rollback reopens a finished one.
             None if run.is_ended() => {
-                Ok(vec![Entry::RollbackStarted { cause: Cause::Asked { by: by.to_owned() }, keeps: false }])
+                Ok(vec![Entry::RollbackStarted { cause: Cause::Requested { by: by.to_owned() }, is_abort: false }])
             }
             None => Ok(Vec::new()),
         }
@@ -149,12 +149,12 @@ impl ControlError {
 
 /// Pods that the run has patched and no other client has changed since.
 pub fn resized_pods(run: &Run) -> usize {
-    run.intents.values().filter(|intent| intent.fate != Fate::Foreign).count()
+    run.pods.values().filter(|intent| intent.disposition != PodDisposition::Foreign).count()
 }
 
 /// Refuses a rollback that would preempt other pods, unless the command or the run allows that.
-pub fn check_preemption(capacity: &WayBack, run: &Run, allow_preemption: bool) -> Result<(), ControlError> {
-    match &capacity.leave {
+pub fn check_preemption(capacity: &RollbackCapacity, run: &Run, allow_preemption: bool) -> Result<(), ControlError> {
+    match &capacity.preemption {
         Some(message) if !allow_preemption && !run.started.policy.allow_preemption => {
             Err(ControlError::WouldPreempt { message: message.clone() })
         }
@@ -170,7 +170,7 @@ pub(crate) mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::journal::{Append, Folded, Generations, RunStarted, SCHEMA, TakenPod};
+    use crate::core::journal::{Append, CompactedHistory, Generations, RunStarted, SCHEMA, SelectedPod};
     use crate::core::pod::PodUid;
     use crate::core::policy::Policy;
     use crate::core::revision::Revision;
@@ -190,20 +190,20 @@ pub(crate) mod tests {
             supersedes: None,
             metrics: None,
             history: Vec::new(),
-            whole_pods: false,
-            program: "0".into(),
+            has_pod_level_resources: false,
+            version: "0".into(),
         };
-        let pod = |n: usize| TakenPod {
+        let pod = |n: usize| SelectedPod {
             uid: PodUid::new(&format!("uid-{n}")),
             name: format!("web-{n}").into(),
             baseline: 0,
             restarts: BTreeMap::new(),
         };
-        let blocks = vec![containers(&[("app", "requests.cpu=10m")])];
-        let taken = Entry::Taken { step: 0, wanted: 2, blocks, pods: vec![pod(0), pod(1)] };
+        let baselines = vec![containers(&[("app", "requests.cpu=10m")])];
+        let taken = Entry::PodsSelected { step: 0, wanted: 2, baselines, pods: vec![pod(0), pod(1)] };
         let entries = [vec![Entry::RunStarted(Box::new(started)), taken], more].concat();
         let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
-        Record::fold(Folded::default(), [append]).unwrap()
+        Record::replay(CompactedHistory::default(), [append]).unwrap()
     }
 
     #[rstest]

@@ -5,15 +5,15 @@ use proptest::prelude::*;
 use rstest::rstest;
 
 use super::*;
-use crate::core::pod::{ContainerEnd, Fractions, ResizeCondition, RestartsOn};
+use crate::core::pod::{ContainerTermination, FractionalBytes, ResizeCondition, RestartsOn};
 use crate::core::quantity::{Bytes, Millicores};
-use crate::core::testing::{any_block, block, container, containers, pod, scaler};
+use crate::core::testing::{any_block, block, container, containers, hpa_on, pod};
 
 const WEB: [(&str, &str); 2] =
     [("app", "requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi"), ("log", "requests.cpu=10m,limits.cpu=20m")];
 
-fn context() -> Context<'static> {
-    Context { server_minor: 37, template_hash: Some("abc"), ..Context::default() }
+fn context() -> EligibilityContext<'static> {
+    EligibilityContext { server_minor: 37, template_hash: Some("abc"), ..EligibilityContext::default() }
 }
 
 fn target(text: &str) -> ContainerResources {
@@ -21,12 +21,12 @@ fn target(text: &str) -> ContainerResources {
 }
 
 /// `code: message` for an ineligible pod; otherwise its changes and warnings.
-fn show(result: Result<Eligible, Refusal>) -> String {
+fn show(result: Result<Eligible, IneligibleReason>) -> String {
     match result {
         Err(refusal) => format!("{}: {refusal}", refusal.code()),
         Ok(eligible) => {
             let changes = eligible.changes.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
-            let concerns = eligible.concerns.iter().map(|c| format!("{}: {c}", c.code())).collect::<Vec<_>>();
+            let concerns = eligible.warnings.iter().map(|c| format!("{}: {c}", c.code())).collect::<Vec<_>>();
             format!(
                 "eligible changes={changes:?} restarts={:?} at_target={} {}",
                 eligible.restarts,
@@ -40,19 +40,19 @@ fn show(result: Result<Eligible, Refusal>) -> String {
 fn with_pod(change: impl FnOnce(&mut PodView)) -> String {
     let mut pod = pod(&WEB);
     change(&mut pod);
-    show(judge(&pod, &target("requests.cpu=200m"), &context()))
+    show(check_eligibility(&pod, &target("requests.cpu=200m"), &context()))
 }
 
-fn with_context(text: &str, change: impl FnOnce(&mut Context<'_>)) -> String {
+fn with_context(text: &str, change: impl FnOnce(&mut EligibilityContext<'_>)) -> String {
     let mut context = context();
     change(&mut context);
-    show(judge(&pod(&WEB), &target(text), &context))
+    show(check_eligibility(&pod(&WEB), &target(text), &context))
 }
 
 #[test]
 fn an_ordinary_pod_is_eligible() {
     assert_eq!(with_pod(|_| {}), r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false "#);
-    let at_target = judge(&pod(&WEB), &target("requests.cpu=0.1,limits.memory=128Mi"), &context());
+    let at_target = check_eligibility(&pod(&WEB), &target("requests.cpu=0.1,limits.memory=128Mi"), &context());
     assert_eq!(show(at_target), "eligible changes=[] restarts=[] at_target=true ");
 }
 
@@ -64,15 +64,15 @@ fn a_pod_with_the_target_in_its_spec(#[case] has: &str, #[case] waits: bool) {
     let mut pod = pod(&WEB);
     let app = pod.containers.get_mut("app").unwrap();
     app.actual = Some(app.desired.overlaid(&block(has)));
-    let eligible = judge(&pod, &target("requests.cpu=100m"), &context()).unwrap();
-    assert_eq!((eligible.at_target, eligible.waits), (true, waits));
+    let eligible = check_eligibility(&pod, &target("requests.cpu=100m"), &context()).unwrap();
+    assert_eq!((eligible.at_target, eligible.is_pending), (true, waits));
 }
 
 #[test]
 fn a_pod_that_cannot_be_resized_says_why() {
-    let of = |oddity| with_pod(|pod| pod.oddity = Some(oddity));
-    assert_snapshot!(of(PodOddity::Mirror), @"mirror-pod: is a static pod: its node's manifest decides its resources");
-    assert_snapshot!(of(PodOddity::Windows), @"windows: runs Windows, where in-place resize does not exist");
+    let of = |oddity| with_pod(|pod| pod.unresizable = Some(oddity));
+    assert_snapshot!(of(UnresizablePod::Mirror), @"mirror-pod: is a static pod: its node's manifest decides its resources");
+    assert_snapshot!(of(UnresizablePod::Windows), @"windows: runs Windows, where in-place resize does not exist");
     assert_snapshot!(with_pod(|pod| pod.ready_since = None), @"not-ready: is not ready, so it cannot validate the change");
     assert_snapshot!(with_pod(|pod| pod.terminating = true), @"terminating: is being deleted");
 }
@@ -106,13 +106,14 @@ fn a_pod_that_cannot_be_resized_says_why() {
     restarts=[] at_target=false pod-counts: the scheduler still counts the pod-level requests.cpu=200m (spec.resources), so the decrease frees no capacity"
 )]
 fn pod_level_resources(#[case] own: &str, #[case] wanted: &str, #[case] want: &str) {
-    let named = block(own).with(&block("requests.cpu=0"), u64::max);
-    let pod = PodView { own: block(own), ..pod(&WEB) };
+    let named = block(own).combine(&block("requests.cpu=0"), u64::max);
+    let pod = PodView { pod_level: block(own), ..pod(&WEB) };
     // The template sets every value except a request that equals the containers' sum.
     let template = if own.starts_with("requests.cpu=110m") { block("limits.cpu=150m") } else { named };
-    let said = show(judge(&pod, &target(wanted), &Context { own: template, ..context() }));
-    assert!(said.starts_with(want), "{said}");
-    let old = show(judge(&pod, &target(wanted), &Context { server_minor: 34, ..context() }));
+    let output =
+        show(check_eligibility(&pod, &target(wanted), &EligibilityContext { pod_level: template, ..context() }));
+    assert!(output.starts_with(want), "{output}");
+    let old = show(check_eligibility(&pod, &target(wanted), &EligibilityContext { server_minor: 34, ..context() }));
     assert_eq!(
         old,
         "pod-level-resources: has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36 or newer"
@@ -121,9 +122,11 @@ fn pod_level_resources(#[case] own: &str, #[case] wanted: &str, #[case] want: &s
 
 #[test]
 fn pod_level_resources_determine_the_qos_class() {
-    let own = block("requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi");
-    let pod = PodView { own, qos: QosClass::Guaranteed, ..pod(&WEB) };
-    assert!(judge(&pod, &target("requests.cpu=200m"), &Context { own, ..context() }).is_ok());
+    let pod_level = block("requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi");
+    let pod = PodView { pod_level, qos: QosClass::Guaranteed, ..pod(&WEB) };
+    assert!(
+        check_eligibility(&pod, &target("requests.cpu=200m"), &EligibilityContext { pod_level, ..context() }).is_ok()
+    );
 }
 
 #[rstest]
@@ -138,8 +141,8 @@ fn phases(#[case] phase: PodPhase, #[case] want: &str) {
 #[rstest]
 #[case(ContainerState::Waiting { reason: "CrashLoopBackOff".into() }, "CrashLoopBackOff")]
 #[case(ContainerState::Waiting { reason: "".into() }, "waiting")]
-#[case(ContainerState::Terminated(ContainerEnd { reason: "OOMKilled".into(), exit_code: 137, finished_at: None }), "terminated: OOMKilled")]
-#[case(ContainerState::Terminated(ContainerEnd { reason: "".into(), exit_code: 0, finished_at: None }), "terminated")]
+#[case(ContainerState::Terminated(ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at: None }), "terminated: OOMKilled")]
+#[case(ContainerState::Terminated(ContainerTermination { reason: "".into(), exit_code: 0, finished_at: None }), "terminated")]
 #[case(ContainerState::Unknown, "no status yet")]
 fn states(#[case] state: ContainerState, #[case] want: &str) {
     let got = with_pod(|pod| pod.containers.get_mut("app").unwrap().state = state);
@@ -153,7 +156,7 @@ fn containers_are_found_or_named() {
         let mut init = container(block("requests.cpu=1"));
         init.role = ContainerRole::Init;
         pod.containers.insert("migrate", init);
-        show(judge(&pod, &containers(&[(name, "requests.cpu=200m")]), &context()))
+        show(check_eligibility(&pod, &containers(&[(name, "requests.cpu=200m")]), &context()))
     };
     assert_snapshot!(judge_named("apq"), @r#"container-missing: has no container "apq"; did you mean "app"?"#);
     assert_snapshot!(judge_named("nginx"), @r#"container-missing: has no container "nginx"; it has app, log"#);
@@ -164,21 +167,23 @@ fn containers_are_found_or_named() {
 fn a_sidecar_is_a_target() {
     let mut pod = pod(&WEB);
     pod.containers.get_mut("app").unwrap().role = ContainerRole::Sidecar;
-    assert!(judge(&pod, &target("requests.cpu=200m"), &context()).is_ok());
+    assert!(check_eligibility(&pod, &target("requests.cpu=200m"), &context()).is_ok());
 }
 
 #[test]
 fn conflicting_controllers() {
-    let vpa = |mode: &str| [Rival::Vpa { name: "web".into(), mode: mode.into() }];
-    let hpa = [scaler("web", &[Key::RequestsCpu, Key::RequestsMemory])];
+    let vpa = |mode: &str| [ConflictingController::Vpa { name: "web".into(), mode: mode.into() }];
+    let hpa = [hpa_on("web", &[ResourceKey::RequestsCpu, ResourceKey::RequestsMemory])];
     let cpu = "requests.cpu=200m";
-    let rivals = |rivals: &[Rival]| show(judge(&pod(&WEB), &target(cpu), &Context { rivals, ..context() }));
-    assert_snapshot!(rivals(&vpa("Recreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode Recreate sets its resources; set its updateMode to Off or Initial first"#);
-    assert_snapshot!(rivals(&vpa("Auto")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode Auto sets its resources; set its updateMode to Off or Initial first"#);
-    assert_snapshot!(rivals(&vpa("InPlaceOrRecreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode InPlaceOrRecreate sets its resources; set its updateMode to Off or Initial first"#);
-    assert_snapshot!(rivals(&vpa("Initial")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false vpa-initial: VerticalPodAutoscaler "web" in mode Initial gives new pods its own values"#);
-    assert_snapshot!(rivals(&vpa("Off")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false"#);
-    assert_snapshot!(rivals(&hpa), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false hpa: HorizontalPodAutoscaler "web" targets 80% of requests.cpu: 88m per pod now, 168m after the resize; the same load scales to fewer pods"#);
+    let conflicting_controllers = |conflicting_controllers: &[ConflictingController]| {
+        show(check_eligibility(&pod(&WEB), &target(cpu), &EligibilityContext { conflicting_controllers, ..context() }))
+    };
+    assert_snapshot!(conflicting_controllers(&vpa("Recreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode Recreate sets its resources; set its updateMode to Off or Initial first"#);
+    assert_snapshot!(conflicting_controllers(&vpa("Auto")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode Auto sets its resources; set its updateMode to Off or Initial first"#);
+    assert_snapshot!(conflicting_controllers(&vpa("InPlaceOrRecreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode InPlaceOrRecreate sets its resources; set its updateMode to Off or Initial first"#);
+    assert_snapshot!(conflicting_controllers(&vpa("Initial")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false vpa-initial: VerticalPodAutoscaler "web" in mode Initial gives new pods its own values"#);
+    assert_snapshot!(conflicting_controllers(&vpa("Off")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false"#);
+    assert_snapshot!(conflicting_controllers(&hpa), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false hpa: HorizontalPodAutoscaler "web" targets 80% of requests.cpu: 88m per pod now, 168m after the resize; the same load scales to fewer pods"#);
     assert_snapshot!(with_context(cpu, |context| context.held_by = Some("deployment/web #3")), @"touched-by-other-run: is held by run deployment/web #3, which is not finished");
 }
 
@@ -195,7 +200,7 @@ fn older_templates() {
         pod.template_hash = hash.map(Into::into);
         let mut context = context();
         (context.only_current, context.template_hash) = (true, None);
-        show(judge(&pod, &target("requests.cpu=200m"), &context))
+        show(check_eligibility(&pod, &target("requests.cpu=200m"), &context))
     };
     assert!(unknown(Some("abc")).starts_with("template-unknown: may belong to an older template"));
     assert!(unknown(None).starts_with("eligible"), "a ReplicaSet of its own has one template");
@@ -205,7 +210,7 @@ fn older_templates() {
 
 #[test]
 fn a_request_above_its_limit() {
-    let judged = |text: &str| show(judge(&pod(&WEB), &target(text), &context()));
+    let judged = |text: &str| show(check_eligibility(&pod(&WEB), &target(text), &context()));
     assert_snapshot!(judged("requests.memory=256Mi"), @r#"request-above-limit: container "app" would have requests.memory 256Mi above limits.memory 128Mi: change both together"#);
     assert_snapshot!(judged("limits.memory=32Mi"), @r#"request-above-limit: container "app" would have requests.memory 64Mi above limits.memory 32Mi: change both together"#);
     assert_snapshot!(judged("limits.cpu=50m"), @r#"request-above-limit: container "app" would have requests.cpu 100m above limits.cpu 50m: change both together"#);
@@ -213,7 +218,7 @@ fn a_request_above_its_limit() {
 
 #[test]
 fn the_qos_class_stays() {
-    let judged = |have: &str, want: &str| show(judge(&pod(&[("app", have)]), &target(want), &context()));
+    let judged = |have: &str, want: &str| show(check_eligibility(&pod(&[("app", have)]), &target(want), &context()));
     let guaranteed = "requests.cpu=1,limits.cpu=1,requests.memory=1Gi,limits.memory=1Gi";
     assert_snapshot!(judged("", "requests.cpu=200m"), @"qos-would-change: would change QoS class from BestEffort to Burstable, which a resize cannot do: its containers have no requests and limits at all");
     assert_snapshot!(judged(guaranteed, "requests.cpu=500m"), @"qos-would-change: would change QoS class from Guaranteed to Burstable, which a resize cannot do: keep every request equal to its limit");
@@ -227,7 +232,7 @@ fn an_init_container_counts_for_the_qos_class() {
     let mut init = container(block("requests.cpu=1"));
     init.role = ContainerRole::Init;
     pod.containers.insert("migrate", init);
-    assert!(judge(&pod, &target("limits.cpu=1"), &context()).is_ok());
+    assert!(check_eligibility(&pod, &target("limits.cpu=1"), &context()).is_ok());
 }
 
 /// The init container `migrate` requests 200m.
@@ -239,11 +244,11 @@ fn an_init_container_counts_for_the_qos_class() {
 fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] wanted: &str, #[case] want: &str) {
     let mut pod = pod(&[("app", app), ("migrate", "requests.cpu=200m")]);
     pod.containers.get_mut("migrate").unwrap().role = ContainerRole::Init;
-    let said = judge(&pod, &target(wanted), &context()).unwrap().concerns;
-    let said = said.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let sentence = "the scheduler still counts requests.cpu=200m for its init containers, ";
-    let want = if want.is_empty() { Vec::new() } else { vec![format!("{sentence}{want}")] };
-    assert_eq!(said, want);
+    let output = check_eligibility(&pod, &target(wanted), &context()).unwrap().warnings;
+    let output = output.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let message = "the scheduler still counts requests.cpu=200m for its init containers, ";
+    let want = if want.is_empty() { Vec::new() } else { vec![format!("{message}{want}")] };
+    assert_eq!(output, want);
 }
 
 #[rstest]
@@ -252,10 +257,10 @@ fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] wanted: &str
 #[case::none_is_left("requests.memory=40Mi,limits.memory=80Mi", None)]
 fn fractions_of_a_byte(#[case] wanted: &str, #[case] want: Option<&str>) {
     let mut pod = pod(&[("app", "requests.cpu=10m,requests.memory=32Mi,limits.memory=64Mi"), ("log", "")]);
-    pod.containers.get_mut("app").unwrap().fractions = Fractions { requests: true, limits: true };
-    let said = judge(&pod, &target(wanted), &context()).err().map(|refusal| refusal.to_string());
-    let sentence = "has fractional bytes of memory, so no resize can complete: also set ";
-    assert_eq!(said, want.map(|values| format!("{sentence}{values}")));
+    pod.containers.get_mut("app").unwrap().fractions = FractionalBytes { requests: true, limits: true };
+    let output = check_eligibility(&pod, &target(wanted), &context()).err().map(|refusal| refusal.to_string());
+    let message = "has fractional bytes of memory, so no resize can complete: also set ";
+    assert_eq!(output, want.map(|values| format!("{message}{values}")));
 }
 
 #[test]
@@ -263,7 +268,11 @@ fn kubernetes_133_and_memory_limits() {
     let on_133 = |name: &str, text: &str, restarts: bool| {
         let mut pod = pod(&WEB);
         pod.containers.get_mut(name).unwrap().restarts_on = RestartsOn { cpu: false, memory: restarts };
-        show(judge(&pod, &containers(&[(name, text)]), &Context { server_minor: 33, ..context() }))
+        show(check_eligibility(
+            &pod,
+            &containers(&[(name, text)]),
+            &EligibilityContext { server_minor: 33, ..context() },
+        ))
     };
     assert_snapshot!(on_133("app", "limits.memory=96Mi", false), @r#"memory-limit-decrease: container "app": Kubernetes 1.33 cannot lower limits.memory (128Mi to 96Mi) without resizePolicy RestartContainer"#);
     assert_snapshot!(on_133("log", "limits.memory=96Mi", false), @r#"memory-limit-added: container "log": Kubernetes 1.33 cannot add limits.memory without resizePolicy RestartContainer"#);
@@ -274,7 +283,7 @@ fn kubernetes_133_and_memory_limits() {
 
 #[test]
 fn memory_that_is_in_use() {
-    let in_use = |context: &mut Context<'_>| context.memory_in_use = BTreeMap::from([("app", 100 << 20)]);
+    let in_use = |context: &mut EligibilityContext<'_>| context.memory_in_use = BTreeMap::from([("app", 100 << 20)]);
     assert_snapshot!(with_context("limits.memory=96Mi", in_use), @r#"memory-in-use: container "app" uses 100Mi of memory now, more than the new limit 96Mi"#);
     assert!(with_context("limits.memory=100Mi", in_use).starts_with("eligible"));
     assert!(with_context("requests.memory=32Mi", in_use).starts_with("eligible"));
@@ -282,15 +291,15 @@ fn memory_that_is_in_use() {
 
 #[test]
 fn infeasible_resizes() {
-    let small = |context: &mut Context<'_>| {
+    let small = |context: &mut EligibilityContext<'_>| {
         context.allocatable = Some(Amounts { cpu: Some(Millicores::new(2000)), memory: Some(Bytes::new(1 << 30)) });
     };
     assert_snapshot!(with_context("requests.cpu=1991m", small), @"node-allocatable: would need requests.cpu 2001m on node n1, which has 2 allocatable");
     assert_snapshot!(with_context("limits.memory=4Gi,requests.memory=2Gi", small), @"node-allocatable: would need requests.memory 2Gi on node n1, which has 1Gi allocatable");
     assert!(with_context("requests.cpu=1990m", small).starts_with("eligible"));
     let guaranteed = pod(&[("app", "limits.cpu=1,limits.memory=1Gi,requests.cpu=1,requests.memory=1Gi")]);
-    let context = Context { static_cpu_manager: true, ..context() };
-    assert_snapshot!(show(judge(&guaranteed, &target("limits.cpu=2,requests.cpu=2"), &context)), @"static-cpu-manager: is Guaranteed on node n1 with the static CPU manager, which does not resize exclusive CPUs");
+    let context = EligibilityContext { static_cpu_manager: true, ..context() };
+    assert_snapshot!(show(check_eligibility(&guaranteed, &target("limits.cpu=2,requests.cpu=2"), &context)), @"static-cpu-manager: is Guaranteed on node n1 with the static CPU manager, which does not resize exclusive CPUs");
 }
 
 #[test]
@@ -306,24 +315,25 @@ fn restarts_and_concerns() {
     });
     assert_snapshot!(got, @r#"eligible changes=["app=requests.cpu=200m"] restarts=["app"] at_target=false resize-pending: another resize is pending on it (Deferred)"#);
     let log = containers(&[("log", "limits.memory=1Mi")]);
-    assert_snapshot!(show(judge(&pod(&WEB), &log, &context())), @r#"eligible changes=["log=limits.memory=1Mi"] restarts=[] at_target=false server-adds-request: container "log" has no requests.memory: with the new limit the API server adds requests.memory=1Mi"#);
+    assert_snapshot!(show(check_eligibility(&pod(&WEB), &log, &context())), @r#"eligible changes=["log=limits.memory=1Mi"] restarts=[] at_target=false server-adds-request: container "log" has no requests.memory: with the new limit the API server adds requests.memory=1Mi"#);
 }
 
 #[test]
 fn the_code_is_what_json_carries() {
-    let refusal = Refusal::ContainerMissing { container: "app".into(), nearest: None, known: vec!["web".into()] };
+    let refusal =
+        IneligibleReason::ContainerMissing { container: "app".into(), nearest: None, known: vec!["web".into()] };
     assert_eq!(serde_json::to_value(&refusal).unwrap()["code"], refusal.code());
-    let concern = Concern::OlderTemplate;
+    let concern = PodWarning::OlderTemplate;
     assert_eq!(serde_json::to_value(&concern).unwrap()["code"], concern.code());
 }
 
 #[test]
 fn server_messages_are_preserved() {
     let words = || "exceeded quota: q".to_owned();
-    assert_snapshot!(Refusal::LimitRange { words: words() }, @"a LimitRange forbids it: exceeded quota: q");
-    assert_snapshot!(Refusal::ResourceQuota { words: words() }, @"a ResourceQuota forbids it: exceeded quota: q");
-    assert_snapshot!(Refusal::NodeCapacity { words: words() }, @"it does not fit its node: exceeded quota: q");
-    assert_snapshot!(Refusal::ServerRefuses { words: words() }, @"the API server refuses the resize: exceeded quota: q");
+    assert_snapshot!(IneligibleReason::LimitRange { words: words() }, @"a LimitRange forbids it: exceeded quota: q");
+    assert_snapshot!(IneligibleReason::ResourceQuota { words: words() }, @"a ResourceQuota forbids it: exceeded quota: q");
+    assert_snapshot!(IneligibleReason::NodeCapacity { words: words() }, @"it does not fit its node: exceeded quota: q");
+    assert_snapshot!(IneligibleReason::ServerRejected { words: words() }, @"the API server refuses the resize: exceeded quota: q");
 }
 
 proptest! {
@@ -339,7 +349,7 @@ proptest! {
         }
         pod.qos = qos_class(pod.containers.values().map(|container| &container.desired));
         let target = ContainerResources::from([("app".to_owned(), want)]);
-        let Ok(eligible) = judge(&pod, &target, &Context { server_minor: minor, ..context() }) else { return Ok(()) };
+        let Ok(eligible) = check_eligibility(&pod, &target, &EligibilityContext { server_minor: minor, ..context() }) else { return Ok(()) };
 
         prop_assert_eq!(eligible.at_target, eligible.changes.is_empty());
         let mut after = pod.clone();
@@ -350,7 +360,7 @@ proptest! {
             prop_assert!(view.desired.request_above_limit().is_none());
         }
         prop_assert_eq!(qos_class(after.containers.values().map(|container| &container.desired)), pod.qos);
-        let again = judge(&after, &target, &Context { server_minor: minor, ..context() }).unwrap();
+        let again = check_eligibility(&after, &target, &EligibilityContext { server_minor: minor, ..context() }).unwrap();
         prop_assert!(again.at_target, "a second judgement still wants {:?}", again.changes);
     }
 }

@@ -12,9 +12,9 @@ pub enum Exit {
     RolledBack = 3,
     RollbackIncomplete = 4,
     TimedOut = 5,
-    HeldByAnother = 6,
-    RefusedBefore = 7,
-    DoneExcept = 8,
+    LeaseHeld = 6,
+    Refused = 7,
+    PartiallyDone = 8,
     Paused = 9,
     ChangesPending = 10,
     Inconclusive = 11,
@@ -30,9 +30,9 @@ impl Exit {
         Self::RolledBack,
         Self::RollbackIncomplete,
         Self::TimedOut,
-        Self::HeldByAnother,
-        Self::RefusedBefore,
-        Self::DoneExcept,
+        Self::LeaseHeld,
+        Self::Refused,
+        Self::PartiallyDone,
         Self::Paused,
         Self::ChangesPending,
         Self::Inconclusive,
@@ -52,9 +52,9 @@ impl Exit {
             Self::RolledBack => "failed, and every pod was verified to be rolled back",
             Self::RollbackIncomplete => "failed, and the rollback is incomplete: the listed pods need attention",
             Self::TimedOut => "--timeout expired; the run can be resumed",
-            Self::HeldByAnother => "another kapr process holds the workload's lease",
-            Self::RefusedBefore => "refused before anything was changed",
-            Self::DoneExcept => "done, except for the listed pods or the requested persistence",
+            Self::LeaseHeld => "another kapr process holds the workload's lease",
+            Self::Refused => "refused before anything was changed",
+            Self::PartiallyDone => "done, except for the listed pods or the requested persistence",
             Self::Paused => "paused as requested; the run can be resumed",
             Self::ChangesPending => "plan --exit-code: there are changes to make",
             Self::Inconclusive => {
@@ -66,17 +66,17 @@ impl Exit {
     }
 
     /// The state of the cluster after this exit.
-    pub const fn cluster(self) -> &'static str {
+    pub const fn cluster_state(self) -> &'static str {
         match self {
             Self::Done => "at target",
             Self::Unexpected => "see the error message",
             Self::Usage | Self::ChangesPending => "not changed by this command",
-            Self::HeldByAnother => "not changed by this command; if an active run was taken over, as recorded",
-            Self::RefusedBefore => "not changed by this command; if a permission was revoked during a run, as recorded",
+            Self::LeaseHeld => "not changed by this command; if an active run was taken over, as recorded",
+            Self::Refused => "not changed by this command; if a permission was revoked during a run, as recorded",
             Self::RolledBack => "as before the run",
             Self::RollbackIncomplete => "mixed: see the listed pods",
             Self::TimedOut | Self::Inconclusive | Self::Interrupted | Self::Terminated => "mixed and safe, as recorded",
-            Self::DoneExcept => "at target, except for the listed pods; the result shows what new pods get",
+            Self::PartiallyDone => "at target, except for the listed pods; the result shows what new pods get",
             Self::Paused => "the steps so far are at target",
         }
     }
@@ -96,7 +96,7 @@ pub fn reference() -> String {
          a run. Some codes have other meanings for [`evict`](eviction.md#how-it-ends), [`adopt`](adopt.md), \
          [`commit`](manifests.md) and [many workloads](fleet.md).\n\n| code | meaning | cluster state |\n|---|---|---|\n",
     );
-    let rows = Exit::ALL.map(|exit| format!("| {} | {} | {} |\n", exit.code(), exit.meaning(), exit.cluster()));
+    let rows = Exit::ALL.map(|exit| format!("| {} | {} | {} |\n", exit.code(), exit.meaning(), exit.cluster_state()));
     text.push_str(&rows.concat());
     text
 }

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use super::journal::{Fate, Run, Stage, StepRecord};
+use super::journal::{PodDisposition, Run, Stage, StepRecord};
 use super::pod::PodUid;
 use super::resources::ContainerResources;
 use super::rollout::event::{Event, Level, PodEvent, PodState, Started};
-use super::rollout::outcome::Stop;
-use super::rollout::survey::Survey;
+use super::rollout::outcome::StopReason;
+use super::rollout::survey::RunInspection;
 use super::rollout::waiting::{WaitReason, WaitingOn};
 use super::share::Share;
 use super::workload::WorkloadRef;
 
 /// The state that has been reported so far.
 #[derive(Debug, Default)]
-pub struct Follow {
+pub struct RunWatcher {
     run: Option<u32>,
     /// When the run was last resumed.
     resumed: Option<Timestamp>,
@@ -25,26 +25,32 @@ pub struct Follow {
     pods: BTreeMap<PodUid, PodEvent>,
     waiting: Option<WaitingOn>,
     rolling_back: bool,
-    stopped: Option<Stop>,
+    stopped: Option<StopReason>,
     ended: bool,
 }
 
 /// The workload context of a watched run.
 #[derive(Clone, Debug)]
-pub struct Scenery {
+pub struct WatchedWorkload {
     pub workload: WorkloadRef,
     pub context: Option<String>,
     pub template: ContainerResources,
 }
 
-impl Follow {
+impl RunWatcher {
     /// Whether the result has been reported.
     pub const fn is_over(&self) -> bool {
         self.ended
     }
 
     /// The events since the last snapshot, each with its recorded time, or else `now`.
-    pub fn next(&mut self, watched: &Scenery, run: &Run, seen: &Survey, now: Timestamp) -> Vec<(Timestamp, Event)> {
+    pub fn events_since_last(
+        &mut self,
+        watched: &WatchedWorkload,
+        run: &Run,
+        seen: &RunInspection,
+        now: Timestamp,
+    ) -> Vec<(Timestamp, Event)> {
         let mut events = Vec::new();
         let is_known = self.run == Some(run.started.run);
         if !is_known || run.resumed != self.resumed {
@@ -54,15 +60,15 @@ impl Follow {
             events.push((at, Event::Started(Box::new(started(watched, run)))));
         }
         let begins = events.len();
-        self.tell_steps(run, now, &mut events);
+        self.report_steps(run, now, &mut events);
         if let Stage::RollingBack { cause, since, .. } = &run.stage
             && !self.rolling_back
         {
             self.rolling_back = true;
-            let pods = run.intents.values().filter(|intent| intent.fate != Fate::Foreign).count();
+            let pods = run.pods.values().filter(|intent| intent.disposition != PodDisposition::Foreign).count();
             events.push((*since, Event::RollbackStarted { cause: cause.clone(), pods }));
         }
-        let rollback_ahead = self.tell_pods(seen, now, &mut events);
+        let rollback_ahead = self.report_pods(seen, now, &mut events);
         if run.stopped != self.stopped {
             self.stopped.clone_from(&run.stopped);
             if let (Some(stop), false) = (&run.stopped, run.is_ended()) {
@@ -92,7 +98,7 @@ impl Follow {
 
     /// Reports changed pods, dating a new one from when it entered its state. Returns `true` if pods are rolling back
     /// but the record, which is polled less often, does not show it yet.
-    fn tell_pods(&mut self, seen: &Survey, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) -> bool {
+    fn report_pods(&mut self, seen: &RunInspection, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) -> bool {
         let mut rollback_ahead = false;
         for (uid, pod) in &seen.pods {
             let reported = self.pods.get(uid);
@@ -111,12 +117,12 @@ impl Follow {
         rollback_ahead
     }
 
-    fn tell_steps(&mut self, run: &Run, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) {
+    fn report_steps(&mut self, run: &Run, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) {
         for record in &run.steps {
             let reported = self.steps.iter().find(|reported| reported.step == record.step).cloned();
             let share = share(run, record.step);
-            let new = run.intents.iter().filter(|(uid, intent)| {
-                intent.fate == Fate::Taken { step: record.step } && !self.pods.contains_key(*uid)
+            let new = run.pods.iter().filter(|(uid, intent)| {
+                intent.disposition == PodDisposition::Selected { step: record.step } && !self.pods.contains_key(*uid)
             });
             let pods = new.map(|(_, intent)| intent.name.clone()).collect::<Vec<_>>();
             if reported.is_none() || !pods.is_empty() {
@@ -130,9 +136,9 @@ impl Follow {
             {
                 events.push((at, Event::StepAtTarget { step: record.step, pods: record.pods }));
             }
-            let known = reported.as_ref().map_or(0, |reported| reported.looks.len());
-            for look in record.looks.iter().skip(known) {
-                events.push((look.at, Event::Looked { step: record.step, look: Box::new(look.clone()) }));
+            let known = reported.as_ref().map_or(0, |reported| reported.measurements.len());
+            for look in record.measurements.iter().skip(known) {
+                events.push((look.at, Event::Measured { step: record.step, measurement: Box::new(look.clone()) }));
             }
             if let Some(at) = record.passed
                 && reported.as_ref().is_none_or(|reported| reported.passed.is_none())
@@ -145,9 +151,9 @@ impl Follow {
 }
 
 /// The run's current wait. A stopped run waits to be resumed.
-fn waiting(run: &Run, seen: &Survey) -> Option<WaitingOn> {
+fn waiting(run: &Run, seen: &RunInspection) -> Option<WaitingOn> {
     if run.stopped.is_some() && !run.is_ended() {
-        return Some(WaitingOn { reason: WaitReason::Operator, since: run.last_entry_at, until: None });
+        return Some(WaitingOn { reason: WaitReason::Resume, since: run.last_entry_at, until: None });
     }
     seen.waiting.clone()
 }
@@ -157,7 +163,7 @@ fn share(run: &Run, step: usize) -> Share {
     shares.get(step).or(shares.last()).copied().unwrap_or(Share::Percent(100))
 }
 
-fn started(watched: &Scenery, run: &Run) -> Started {
+fn started(watched: &WatchedWorkload, run: &Run) -> Started {
     Started {
         workload: watched.workload.clone(),
         run: run.started.run,
@@ -165,28 +171,28 @@ fn started(watched: &Scenery, run: &Run) -> Started {
         context: watched.context.clone(),
         operator: run.operator().to_owned(),
         resumed: run.resumed.is_some(),
-        undoes: matches!(run.stage, Stage::RollingBack { keeps: false, .. }),
+        is_rollback: matches!(run.stage, Stage::RollingBack { is_abort: false, .. }),
         supersedes: run.started.supersedes,
         steps: run.started.policy.steps.shares().to_vec(),
-        step_takes: run.started.policy.step_takes(),
+        min_step_duration: run.started.policy.min_step_duration(),
         // Replayed as step events instead.
-        begun: Vec::new(),
+        resumed_steps: Vec::new(),
         eligible: run.started.eligible,
-        refused: Vec::new(),
+        ineligible: Vec::new(),
         target: run.started.target.clone(),
-        before: run.baseline_blocks(),
+        baselines: run.distinct_baselines(),
         template: watched.template.clone(),
     }
 }
 
-fn notice(stop: &Stop) -> Event {
+fn notice(stop: &StopReason) -> Event {
     let why = match stop {
-        Stop::Interrupted { signal } => format!("by signal {signal}"),
-        Stop::TimedOut => "by --timeout".to_owned(),
-        Stop::Inconclusive { evaluator, message } => format!("because {evaluator} was inconclusive: {message}"),
-        Stop::SupersedeWished { by } => format!("because {by} is taking over"),
-        Stop::LostLock { holder, .. } => format!("because {holder} holds the workload"),
-        Stop::Refused { message } => format!("because the cluster refused it: {message}"),
+        StopReason::Interrupted { signal } => format!("by signal {signal}"),
+        StopReason::TimedOut => "by --timeout".to_owned(),
+        StopReason::Inconclusive { evaluator, message } => format!("because {evaluator} was inconclusive: {message}"),
+        StopReason::SupersedeRequested { by } => format!("because {by} is taking over"),
+        StopReason::LostLease { holder, .. } => format!("because {holder} holds the workload"),
+        StopReason::Refused { message } => format!("because the cluster refused it: {message}"),
     };
     Event::Notice { level: Level::Warning, message: format!("its process stopped {why}; the run can be resumed") }
 }
@@ -196,10 +202,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::core::journal::{Append, Entry, Folded, Generations, Record, RunStarted, SCHEMA, TakenPod};
+    use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
     use crate::core::policy::Policy;
     use crate::core::revision::Revision;
-    use crate::core::rollout::outcome::{Conclusion, Ending, RunResult};
+    use crate::core::rollout::outcome::{Conclusion, RunOutcome, RunResult};
     use crate::core::testing;
     use crate::core::workload::WorkloadKind;
 
@@ -207,9 +213,9 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn watched() -> Scenery {
+    fn watched() -> WatchedWorkload {
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-        Scenery { workload, context: None, template: ContainerResources::new() }
+        WatchedWorkload { workload, context: None, template: ContainerResources::new() }
     }
 
     fn write(record: Record, second: i64, entries: Vec<Entry>) -> Record {
@@ -233,28 +239,28 @@ mod tests {
             supersedes: None,
             metrics: None,
             history: Vec::new(),
-            whole_pods: false,
-            program: "0".into(),
+            has_pod_level_resources: false,
+            version: "0".into(),
         };
-        let record = Record::fold(Folded::default(), []).unwrap();
+        let record = Record::replay(CompactedHistory::default(), []).unwrap();
         let record = write(record, 0, vec![Entry::RunStarted(Box::new(started))]);
         write(record, 1, vec![taken(0)])
     }
 
     fn taken(step: usize) -> Entry {
         let uid = PodUid::new(&format!("uid-{step}"));
-        let pod = TakenPod { uid, name: format!("web-{step}").into(), baseline: 0, restarts: BTreeMap::new() };
-        let blocks = vec![testing::containers(&[("app", "requests.cpu=20m")])];
-        Entry::Taken { step, wanted: 1, blocks, pods: vec![pod] }
+        let pod = SelectedPod { uid, name: format!("web-{step}").into(), baseline: 0, restarts: BTreeMap::new() };
+        let baselines = vec![testing::containers(&[("app", "requests.cpu=20m")])];
+        Entry::PodsSelected { step, wanted: 1, baselines, pods: vec![pod] }
     }
 
-    fn seen(states: &[PodState]) -> Survey {
+    fn seen(states: &[PodState]) -> RunInspection {
         let one = |(step, state): (usize, &PodState)| {
             let (name, message) = (format!("web-{step}").into(), String::new());
             let event = PodEvent { name, node: None, step, state: *state, message, restoring: false };
             (PodUid::new(&format!("uid-{step}")), event)
         };
-        Survey {
+        RunInspection {
             pods: states.iter().enumerate().map(one).collect(),
             since: BTreeMap::new(),
             ready_since: BTreeMap::new(),
@@ -264,15 +270,15 @@ mod tests {
     }
 
     /// The events as text, each with its second and its step or pod.
-    fn reported(follow: &mut Follow, record: &Record, seen: &Survey, now: i64) -> Vec<String> {
-        let events = follow.next(&watched(), record.run.as_ref().unwrap(), seen, at(now));
+    fn reported(follow: &mut RunWatcher, record: &Record, seen: &RunInspection, now: i64) -> Vec<String> {
+        let events = follow.events_since_last(&watched(), record.run.as_ref().unwrap(), seen, at(now));
         let word = |(at, event): (Timestamp, Event)| {
             let what = match event {
                 Event::Started(started) => format!("run {} by {}", started.run, started.operator),
                 Event::StepStarted { step, wanted, pods, .. } => format!("step {step} {wanted} {}", pods.join(",")),
                 Event::Pod(pod) => format!("{} {:?}", pod.name, pod.state),
                 Event::StepAtTarget { step, .. } => format!("target {step}"),
-                Event::AnalysisStarted { .. } | Event::Looked { .. } => "analysis".to_owned(),
+                Event::AnalysisStarted { .. } | Event::Measured { .. } => "analysis".to_owned(),
                 Event::StepPassed { step, .. } => format!("passed {step}"),
                 Event::Result(_) => "result".to_owned(),
                 Event::Waiting { on } => on.map_or("no wait".to_owned(), |on| format!("waits for {}", on.reason)),
@@ -286,7 +292,7 @@ mod tests {
 
     #[test]
     fn replays_the_run_and_then_reports_only_changes() {
-        let mut follow = Follow::default();
+        let mut follow = RunWatcher::default();
         let record = begun();
         let first = reported(&mut follow, &record, &seen(&[PodState::InProgress]), 5);
         assert_eq!(first, ["0: run 1 by ana@laptop", "1: step 0 1 web-0", "5: web-0 InProgress"]);
@@ -300,7 +306,7 @@ mod tests {
         assert_eq!(more, want);
         assert!(!follow.is_over());
 
-        let ending = Ending::ValidatedWithoutPersistence;
+        let ending = RunOutcome::ValidatedWithoutPersistence;
         let ended = Entry::Ended { ending: ending.clone(), not_restored: Vec::new(), preempted: Vec::new() };
         let record = write(record, 10, vec![ended]);
         let result = RunResult {
@@ -311,25 +317,25 @@ mod tests {
             revision: Revision::try_from("a".repeat(64)).unwrap(),
             target: ContainerResources::new(),
             pods: Vec::new(),
-            born_with: ContainerResources::new(),
+            new_pod_values: ContainerResources::new(),
             old_values: Vec::new(),
             checks: crate::core::evidence::Checks::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             template_restored: false,
-            kept_again: ContainerResources::new(),
+            restored_persistence: ContainerResources::new(),
             preempted: Vec::new(),
             next: Vec::new(),
         };
-        let seen = Survey { result: Some(result), ..seen(&[PodState::Ready, PodState::Ready]) };
+        let seen = RunInspection { result: Some(result), ..seen(&[PodState::Ready, PodState::Ready]) };
         assert_eq!(reported(&mut follow, &record, &seen, 11), ["11: web-1 Ready", "11: result"]);
         assert!(follow.is_over());
     }
 
     #[test]
     fn a_resumed_run_is_replayed_without_the_earlier_stop() {
-        let (mut follow, ready) = (Follow::default(), seen(&[PodState::InProgress]));
-        let record = write(begun(), 3, vec![Entry::Stopped(Stop::Interrupted { signal: 2 })]);
+        let (mut follow, ready) = (RunWatcher::default(), seen(&[PodState::InProgress]));
+        let record = write(begun(), 3, vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
         let _ = reported(&mut follow, &begun(), &ready, 2);
         let stopped = [
             "4: its process stopped by signal 2; the run can be resumed",
@@ -343,12 +349,13 @@ mod tests {
 
     #[test]
     fn a_rollback_ahead_of_the_record_is_not_reported_as_unpatched() {
-        let mut follow = Follow::default();
-        let first = Survey { since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]), ..seen(&[PodState::Ready]) };
+        let mut follow = RunWatcher::default();
+        let first =
+            RunInspection { since: BTreeMap::from([(PodUid::new("uid-0"), at(2))]), ..seen(&[PodState::Ready]) };
         assert_eq!(reported(&mut follow, &begun(), &first, 5)[2], "2: web-0 Ready", "dated from the state change");
         assert_eq!(reported(&mut follow, &begun(), &seen(&[PodState::Chosen]), 6), [""; 0]);
-        let cause = crate::core::rollout::cause::Cause::Asked { by: "ana@laptop".into() };
-        let record = write(begun(), 6, vec![Entry::RollbackStarted { cause, keeps: false }]);
+        let cause = crate::core::rollout::cause::Cause::Requested { by: "ana@laptop".into() };
+        let record = write(begun(), 6, vec![Entry::RollbackStarted { cause, is_abort: false }]);
         let mut back = seen(&[PodState::Restored]);
         back.pods.values_mut().for_each(|pod| pod.restoring = true);
         assert_eq!(reported(&mut follow, &record, &back, 7), ["6: rollback", "7: web-0 Restored"]);
@@ -356,7 +363,7 @@ mod tests {
 
     #[test]
     fn timestamps_are_clamped_when_the_record_clock_is_ahead() {
-        let first = reported(&mut Follow::default(), &begun(), &seen(&[PodState::Ready]), 0);
+        let first = reported(&mut RunWatcher::default(), &begun(), &seen(&[PodState::Ready]), 0);
         assert_eq!(first, ["0: run 1 by ana@laptop", "0: step 0 1 web-0", "0: web-0 Ready"]);
     }
 }

@@ -5,19 +5,19 @@ use super::resources::Resources;
 
 /// For each key, the larger of: all containers and sidecars together, or the largest init container plus the sidecars
 /// that start before it. Init containers and sidecars must be in spec order.
-pub fn footprint(containers: impl IntoIterator<Item = (ContainerRole, Resources)>) -> Resources {
+pub fn effective_resources(containers: impl IntoIterator<Item = (ContainerRole, Resources)>) -> Resources {
     let (mut running, mut sidecars, mut peak) = (Resources::default(), Resources::default(), Resources::default());
     for (role, block) in containers {
         match role {
-            ContainerRole::Regular => running = running.with(&block, u64::saturating_add),
+            ContainerRole::Regular => running = running.combine(&block, u64::saturating_add),
             ContainerRole::Sidecar => {
-                running = running.with(&block, u64::saturating_add);
-                sidecars = sidecars.with(&block, u64::saturating_add);
+                running = running.combine(&block, u64::saturating_add);
+                sidecars = sidecars.combine(&block, u64::saturating_add);
             }
-            ContainerRole::Init => peak = peak.with(&sidecars.with(&block, u64::saturating_add), u64::max),
+            ContainerRole::Init => peak = peak.combine(&sidecars.combine(&block, u64::saturating_add), u64::max),
         }
     }
-    running.with(&peak, u64::max)
+    running.combine(&peak, u64::max)
 }
 
 #[cfg(test)]
@@ -44,6 +44,6 @@ mod tests {
         "requests.cpu=200m,requests.memory=2Mi"
     )]
     fn effective_requests(#[case] containers: &[(ContainerRole, &str)], #[case] want: &str) {
-        assert_eq!(footprint(containers.iter().map(|(role, text)| (*role, block(text)))), block(want));
+        assert_eq!(effective_resources(containers.iter().map(|(role, text)| (*role, block(text)))), block(want));
     }
 }

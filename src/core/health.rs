@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::pod::{ContainerEnd, ContainerRole, ContainerState, ContainerView, PodView};
+use super::pod::{ContainerRole, ContainerState, ContainerTermination, ContainerView, PodView};
 
 /// An unhealthy container.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub fn restarts(view: &PodView) -> Restarts {
 
 /// Whether the container's most recent termination was an OOM kill.
 pub fn was_last_oom_killed(container: &ContainerView) -> bool {
-    container.last_termination().is_some_and(ContainerEnd::is_oom_kill)
+    container.last_termination().is_some_and(ContainerTermination::is_oom_kill)
 }
 
 /// Whether the container is unavailable because of repeated OOM kills.
@@ -44,13 +44,13 @@ pub fn is_oom_looping(container: &ContainerView) -> bool {
 }
 
 /// Waiting reasons that do not resolve by themselves.
-const HOPELESS: [&str; 4] =
+const FATAL_WAITING_REASONS: [&str; 4] =
     ["CrashLoopBackOff", "RunContainerError", "CreateContainerError", "CreateContainerConfigError"];
 
 /// Compares a pod with its restart counts before the run. `expected` has the restarts that `resizePolicy` explains.
 /// Exit code 137 alone is no evidence: a container that ignores SIGTERM also exits with it when the kubelet restarts it
 /// for a resize.
-pub fn judge(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
+pub fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
     for (name, container) in &view.containers {
         let had = before.get(&**name).copied().unwrap_or(0);
         let allowed = expected.get(&**name).copied().unwrap_or(0);
@@ -60,9 +60,11 @@ pub fn judge(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<U
             // It was already stopped before the resize and has not started since.
             _ if container.restart_count < had => None,
             ContainerState::Terminated(end) => Some(end),
-            ContainerState::Waiting { reason } if &**reason == "CrashLoopBackOff" => container.last_end.as_ref(),
+            ContainerState::Waiting { reason } if &**reason == "CrashLoopBackOff" => {
+                container.previous_termination.as_ref()
+            }
             ContainerState::Running { .. } | ContainerState::Waiting { .. } | ContainerState::Unknown => {
-                container.last_end.as_ref().filter(|_| more > 0)
+                container.previous_termination.as_ref().filter(|_| more > 0)
             }
         };
         if ended.is_some_and(|end| &*end.reason == "OOMKilled") {
@@ -73,11 +75,11 @@ pub fn judge(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<U
                 "restarted {}, {} expected{}",
                 times(more),
                 if allowed == 0 { "none".to_owned() } else { allowed.to_string() },
-                ended.map(how).unwrap_or_default()
+                ended.map(termination_suffix).unwrap_or_default()
             ));
         }
         if let ContainerState::Waiting { reason } = &container.state
-            && HOPELESS.contains(&&**reason)
+            && FATAL_WAITING_REASONS.contains(&&**reason)
             && container.restart_count >= had
         {
             return bad(format!("does not start: {reason}"));
@@ -90,7 +92,7 @@ fn times(n: u32) -> String {
     if n == 1 { "once".to_owned() } else { format!("{n} times") }
 }
 
-fn how(end: &ContainerEnd) -> String {
+fn termination_suffix(end: &ContainerTermination) -> String {
     let reason = if end.reason.is_empty() { "no reason given" } else { &*end.reason };
     format!(" (last termination: {reason}, exit code {})", end.exit_code)
 }
@@ -108,8 +110,8 @@ mod tests {
         view
     }
 
-    fn end(reason: &str, exit_code: i32) -> ContainerEnd {
-        ContainerEnd { reason: reason.into(), exit_code, finished_at: None }
+    fn end(reason: &str, exit_code: i32) -> ContainerTermination {
+        ContainerTermination { reason: reason.into(), exit_code, finished_at: None }
     }
 
     fn counts(n: u32) -> Restarts {
@@ -123,33 +125,33 @@ mod tests {
     #[case(3, 0, Some("restarted once, none expected (last termination: Error, exit code 1)"))]
     #[case(5, 1, Some("restarted 3 times, 1 expected (last termination: Error, exit code 1)"))]
     fn restarts_beyond_the_expected(#[case] is: u32, #[case] expected: u32, #[case] want: Option<&str>) {
-        let view = seen(|c| (c.restart_count, c.last_end) = (is, Some(end("Error", 1))));
-        let found = judge(&view, &counts(2.min(is)), &counts(expected));
+        let view = seen(|c| (c.restart_count, c.previous_termination) = (is, Some(end("Error", 1))));
+        let found = check_pod(&view, &counts(2.min(is)), &counts(expected));
         assert_eq!(found.map(|unhealthy| unhealthy.message).as_deref(), want);
     }
 
     #[test]
     fn out_of_memory_counts_even_when_a_restart_is_expected() {
-        let view = seen(|c| (c.restart_count, c.last_end) = (1, Some(end("OOMKilled", 137))));
-        let found = judge(&view, &Restarts::new(), &counts(1)).unwrap();
+        let view = seen(|c| (c.restart_count, c.previous_termination) = (1, Some(end("OOMKilled", 137))));
+        let found = check_pod(&view, &Restarts::new(), &counts(1)).unwrap();
         assert!(found.message.contains("OOMKilled"));
     }
 
     #[test]
     fn exit_code_137_alone_is_no_evidence() {
-        let view = seen(|c| (c.restart_count, c.last_end) = (1, Some(end("Error", 137))));
-        assert_eq!(judge(&view, &Restarts::new(), &counts(1)), None);
+        let view = seen(|c| (c.restart_count, c.previous_termination) = (1, Some(end("Error", 137))));
+        assert_eq!(check_pod(&view, &Restarts::new(), &counts(1)), None);
     }
 
     #[test]
     fn an_earlier_oom_kill_is_ignored() {
-        let view = seen(|c| (c.restart_count, c.last_end) = (4, Some(end("OOMKilled", 137))));
-        assert_eq!(judge(&view, &counts(4), &Restarts::new()), None);
+        let view = seen(|c| (c.restart_count, c.previous_termination) = (4, Some(end("OOMKilled", 137))));
+        assert_eq!(check_pod(&view, &counts(4), &Restarts::new()), None);
     }
 
     #[test]
     fn a_crash_loop_is_unhealthy() {
         let view = seen(|c| c.state = ContainerState::Waiting { reason: "CrashLoopBackOff".into() });
-        assert_eq!(judge(&view, &Restarts::new(), &counts(1)).unwrap().message, "does not start: CrashLoopBackOff");
+        assert_eq!(check_pod(&view, &Restarts::new(), &counts(1)).unwrap().message, "does not start: CrashLoopBackOff");
     }
 }

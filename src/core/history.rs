@@ -4,11 +4,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::journal::{Record, Run, RunSummary};
 use super::rollout::cause::Cause;
-use super::status::{Operator, ending_word, state_word};
+use super::status::{LeaseHolder, outcome_name, state_name};
 
 /// A finished or active run.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Chapter {
+pub struct HistoryEntry {
     pub summary: RunSummary,
     /// `None` for an active run. Its summary's outcome is then a placeholder, and `state` applies.
     pub ended: Option<Timestamp>,
@@ -16,23 +16,23 @@ pub struct Chapter {
 }
 
 /// Every run of the record, oldest first.
-pub fn chapters(record: &Record, operator: &Operator, now: Timestamp) -> Vec<Chapter> {
-    let finished = record.folded.runs.iter().map(|summary| Chapter {
+pub fn history_entries(record: &Record, operator: &LeaseHolder, now: Timestamp) -> Vec<HistoryEntry> {
+    let finished = record.compacted.runs.iter().map(|summary| HistoryEntry {
         ended: Some(summary.ended),
-        state: ending_word(&summary.ending),
+        state: outcome_name(&summary.outcome),
         summary: summary.clone(),
     });
     let last = record.run.as_ref().map(|run: &Run| {
         let summary = run.summary(record.next_run_number(), now);
-        Chapter { ended: run.is_ended().then_some(summary.ended), state: state_word(run, operator), summary }
+        HistoryEntry { ended: run.is_ended().then_some(summary.ended), state: state_name(run, operator), summary }
     });
     finished.chain(last).collect()
 }
 
-impl Chapter {
+impl HistoryEntry {
     /// The number of pods that the run selected.
     pub fn pods(&self) -> usize {
-        self.summary.before.iter().fold(0, |all, (_, pods)| all.saturating_add(*pods))
+        self.summary.baselines.iter().fold(0, |all, (_, pods)| all.saturating_add(*pods))
     }
 
     pub fn duration(&self, now: Timestamp) -> SignedDuration {
@@ -40,12 +40,12 @@ impl Chapter {
     }
 
     /// Whether every step had passed before the run was rolled back.
-    pub fn was_proven(&self) -> bool {
+    pub fn was_validated(&self) -> bool {
         self.cause().is_some() && self.summary.validated_at().is_some()
     }
 
     /// Why a finished run was rolled back.
     pub fn cause(&self) -> Option<&Cause> {
-        self.ended.and_then(|_| self.summary.ending.cause())
+        self.ended.and_then(|_| self.summary.outcome.cause())
     }
 }

@@ -3,27 +3,32 @@
 
 use super::journal::{Persistence, Record};
 use super::persist::Persist;
-use super::resources::{ContainerResources, born_with, words};
+use super::resources::{ContainerResources, format_values, template_differences};
 use super::status::command;
 use super::workload::WorkloadView;
 
 /// Notes on what new pods get if an earlier run's values are persisted, and on drift if a deployment tool manages the
 /// workload.
 pub fn notes(record: &Record, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Vec<String> {
-    let kept = record.folded.persistence.as_ref().map(|known| new_pods(known, workload, target, persist));
-    kept.into_iter().chain(drifts(workload, persist)).collect()
+    let kept = record.compacted.persistence.as_ref().map(|known| new_pods_note(known, workload, target, persist));
+    kept.into_iter().chain(drift_warning(workload, persist)).collect()
 }
 
-fn new_pods(known: &Persistence, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> String {
+fn new_pods_note(
+    known: &Persistence,
+    workload: &WorkloadView,
+    target: &ContainerResources,
+    persist: Persist,
+) -> String {
     let Persistence { run, revision, .. } = known;
-    let new_pod = born_with(target, &workload.template);
-    let values = if new_pod.is_empty() { "the values".to_owned() } else { words(&new_pod) };
+    let new_pod = template_differences(target, &workload.template);
+    let values = if new_pod.is_empty() { "the values".to_owned() } else { format_values(&new_pod) };
     let until = if persist.is_none() {
         "even after this run (use --persist to keep its values)"
     } else {
         "until this run's values are persisted"
     };
-    let (does, back) = if known.is_waiting() {
+    let (does, back) = if known.is_pending() {
         ("is still pending, so this run removes its policy", "; a rollback restores it")
     } else {
         ("is persisted in the template", "")
@@ -32,9 +37,9 @@ fn new_pods(known: &Persistence, workload: &WorkloadView, target: &ContainerReso
 }
 
 /// Warns that a policy makes the template drift from the deployment tool's source.
-fn drifts(workload: &WorkloadView, persist: Persist) -> Option<String> {
+fn drift_warning(workload: &WorkloadView, persist: Persist) -> Option<String> {
     let delivery =
-        workload.delivery.filter(|_| matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods))?;
+        workload.managed_by.filter(|_| matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods))?;
     let (reference, source) = (&workload.reference, delivery.source());
     Some(format!(
         "{reference} is managed by {delivery}: with --persist={} its template permanently drifts from {source}. \
@@ -51,7 +56,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::persist::Delivery;
+    use crate::core::persist::ManagedBy;
     use crate::core::testing::{containers, run_started, workload};
 
     const NEXT: Persist = Persist::AdmissionOnNextPodTemplateChange;
@@ -74,20 +79,20 @@ mod tests {
         let known = Persistence { run: 1, revision: run_started().revision, mode: NEXT, since: at, persisted };
         let mut record = Record::default();
         let target = containers(&[("app", "requests.cpu=250m")]);
-        let told = |record: &Record| notes(record, &workload("requests.cpu=100m"), &target, persist);
-        assert_eq!(told(&record), [""; 0]);
-        record.folded.persistence = Some(known);
-        assert_eq!(told(&record), [want]);
+        let reported = |record: &Record| notes(record, &workload("requests.cpu=100m"), &target, persist);
+        assert_eq!(reported(&record), [""; 0]);
+        record.compacted.persistence = Some(known);
+        assert_eq!(reported(&record), [want]);
     }
 
     #[test]
     fn a_managed_template_gets_a_drift_warning() {
         let mut web = workload("requests.cpu=100m");
-        web.delivery = Some(Delivery::ArgoCd);
-        let told = |persist| notes(&Record::default(), &web, &ContainerResources::new(), persist);
-        assert_eq!(told(Persist::None), [""; 0]);
+        web.managed_by = Some(ManagedBy::ArgoCd);
+        let reported = |persist| notes(&Record::default(), &web, &ContainerResources::new(), persist);
+        assert_eq!(reported(Persist::None), [""; 0]);
         assert_eq!(
-            told(Persist::Pods),
+            reported(Persist::Pods),
             [
                 "deployment/api is managed by Argo CD: with --persist=pods its template permanently drifts from git. Instead, \
               `kubectl kapr commit deployment/api -n shop` writes the validated values to git, and `kubectl kapr adopt \

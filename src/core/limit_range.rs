@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::resources::{Amounts, ContainerResources, Key, Resources};
+use super::resources::{Amounts, ContainerResources, ResourceKey, Resources};
 
 /// The strictest container bounds of a namespace's `LimitRange`s.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -17,28 +17,28 @@ pub struct LimitRange {
 
 /// A request that was capped.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Fitted {
+pub struct CappedRequest {
     pub container: String,
-    pub request: Key,
-    pub advised: u64,
-    pub given: u64,
+    pub request: ResourceKey,
+    pub recommended: u64,
+    pub capped: u64,
 }
 
-impl fmt::Display for Fitted {
+impl fmt::Display for CappedRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { container, request, advised, given } = self;
-        write!(f, "{container} {request} {} instead of {}", request.exact(*given), request.exact(*advised))
+        let Self { container, request, recommended, capped } = self;
+        write!(f, "{container} {request} {} instead of {}", request.exact(*capped), request.exact(*recommended))
     }
 }
 
 impl LimitRange {
     /// The stricter of two ranges.
     #[must_use]
-    pub fn and(self, other: Self) -> Self {
+    pub fn intersect(self, other: Self) -> Self {
         let both = |a: Amounts, b: Amounts, largest: bool| {
             let (a, b) = (as_limits(a), as_limits(b));
             let mut out = a.overlaid(&b);
-            for (_, key) in Key::PAIRS {
+            for (_, key) in ResourceKey::PAIRS {
                 if let (Some(a), Some(b)) = (a.get(key), b.get(key)) {
                     out.set(key, Some(if largest { a.max(b) } else { a.min(b) }));
                 }
@@ -53,31 +53,31 @@ impl LimitRange {
     }
 
     /// The containers' resources with the default limits applied.
-    pub fn completed(&self, have: &ContainerResources) -> ContainerResources {
+    pub fn with_defaults(&self, have: &ContainerResources) -> ContainerResources {
         have.iter().map(|(name, have)| (name.clone(), as_limits(self.default).overlaid(have))).collect()
     }
 
     /// The capped requests, and which of them changed. `have` is the current resources after
-    /// [`completed`](Self::completed). Containers in `limits_follow` keep their limit-to-request ratio; the others keep
+    /// [`with_defaults`](Self::completed). Containers in `limits_follow` keep their limit-to-request ratio; the others keep
     /// their limits, which cap the requests.
-    pub fn fit(
+    pub fn cap(
         &self,
-        advised: &ContainerResources,
+        recommended: &ContainerResources,
         have: &ContainerResources,
         limits_follow: &BTreeSet<String>,
-    ) -> (ContainerResources, Vec<Fitted>) {
-        let (mut out, mut changed) = (advised.clone(), Vec::new());
+    ) -> (ContainerResources, Vec<CappedRequest>) {
+        let (mut out, mut changed) = (recommended.clone(), Vec::new());
         for (name, values) in &mut out {
             let Some(have) = have.get(name) else { continue };
-            for (request, limit) in Key::PAIRS {
-                let Some(advised) = values.get(request) else { continue };
-                let mut given = self.allowed(advised, have, request, limit);
+            for (request, limit) in ResourceKey::PAIRS {
+                let Some(recommended) = values.get(request) else { continue };
+                let mut capped = self.allowed(recommended, have, request, limit);
                 if !limits_follow.contains(name) {
-                    given = given.min(have.get(limit).filter(|limit| *limit > 0).unwrap_or(given));
+                    capped = capped.min(have.get(limit).filter(|limit| *limit > 0).unwrap_or(capped));
                 }
-                if given != advised {
-                    values.set(request, Some(given));
-                    changed.push(Fitted { container: name.clone(), request, advised, given });
+                if capped != recommended {
+                    values.set(request, Some(capped));
+                    changed.push(CappedRequest { container: name.clone(), request, recommended, capped });
                 }
             }
         }
@@ -85,7 +85,7 @@ impl LimitRange {
     }
 
     /// The nearest request whose limit, at the current ratio, is also within the range.
-    fn allowed(&self, advised: u64, have: &Resources, request: Key, limit: Key) -> u64 {
+    fn allowed(&self, advised: u64, have: &Resources, request: ResourceKey, limit: ResourceKey) -> u64 {
         let (min, max) = (as_limits(self.min).get(limit), as_limits(self.max).get(limit));
         let old_limit = have.get(limit).filter(|old| *old > 0);
         let old = have.get(request).filter(|old| *old > 0).or(old_limit);
@@ -130,9 +130,9 @@ mod tests {
         #[case] want: &str,
     ) {
         let range = range("limits.cpu=10m", "limits.cpu=1", "limits.cpu=200m");
-        let have = range.completed(&containers(&[("app", template)]));
+        let have = range.with_defaults(&containers(&[("app", template)]));
         let follow = follow.then(|| "app".to_owned()).into_iter().collect();
-        let (fitted, changed) = range.fit(&containers(&[("app", advised)]), &have, &follow);
+        let (fitted, changed) = range.cap(&containers(&[("app", advised)]), &have, &follow);
         assert_eq!(fitted, containers(&[("app", want)]));
         assert_eq!(changed.len(), usize::from(advised != want), "{changed:?}");
     }
@@ -141,6 +141,6 @@ mod tests {
     fn the_narrowest_of_several_ranges_counts() {
         let one = range("limits.cpu=10m", "limits.cpu=1", "");
         let two = range("limits.cpu=20m", "limits.cpu=2,limits.memory=1Gi", "limits.cpu=100m");
-        assert_eq!(one.and(two), range("limits.cpu=20m", "limits.cpu=1,limits.memory=1Gi", "limits.cpu=100m"));
+        assert_eq!(one.intersect(two), range("limits.cpu=20m", "limits.cpu=1,limits.memory=1Gi", "limits.cpu=100m"));
     }
 }

@@ -14,13 +14,13 @@ use super::time::elapsed;
 pub const LEASE_DURATION: Duration = Duration::from_mins(1);
 
 /// Cap on the duration that a lease may claim. kapr itself never writes more than a minute.
-pub const LONGEST_DURATION: Duration = Duration::from_mins(5);
+pub const MAX_LEASE_DURATION: Duration = Duration::from_mins(5);
 
 /// The renewal interval.
-pub const RENEW_EVERY: Duration = Duration::from_secs(15);
+pub const RENEW_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A holder starts no new work after this long without a renewal: two thirds of the duration.
-pub const STOP_AFTER: Duration = Duration::from_secs(40);
+pub const RENEW_DEADLINE: Duration = Duration::from_secs(40);
 
 /// A lease as it was last read.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,20 +44,20 @@ impl LeaseView {
 
     /// The time since the last renewal, if it exceeds the lease duration. It compares clocks, so it is for display
     /// only.
-    pub fn silent(&self, now: Timestamp) -> Option<Duration> {
+    pub fn expired_age(&self, now: Timestamp) -> Option<Duration> {
         self.renewed_at.map(|at| elapsed(at, now)).filter(|silent| *silent > self.duration)
     }
 
     /// `last seen 3h 5m ago`, for a holder that may have died.
-    pub fn last_heard(&self, now: Timestamp) -> Option<String> {
+    pub fn last_seen(&self, now: Timestamp) -> Option<String> {
         let whole = |silent: Duration| Duration::from_secs(silent.as_secs().next_multiple_of(60));
-        self.silent(now).map(|silent| format!("last seen {} ago", humantime::format_duration(whole(silent))))
+        self.expired_age(now).map(|silent| format!("last seen {} ago", humantime::format_duration(whole(silent))))
     }
 }
 
 /// The observed liveness of a lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Judgement {
+pub enum LeaseLiveness {
     /// Not held: acquire it.
     Free,
     /// Held, with no renewal observed yet. It is stale after `left` without one.
@@ -76,21 +76,21 @@ pub struct LeaseWatch {
 
 impl LeaseWatch {
     /// `at` is the time of the read on a local monotonic clock.
-    pub fn judge(&mut self, lease: Option<&LeaseView>, at: Duration) -> Judgement {
-        let Some(lease) = lease.filter(|lease| lease.holder.is_some()) else { return Judgement::Free };
-        let duration = lease.duration.min(LONGEST_DURATION);
+    pub fn observe(&mut self, lease: Option<&LeaseView>, at: Duration) -> LeaseLiveness {
+        let Some(lease) = lease.filter(|lease| lease.holder.is_some()) else { return LeaseLiveness::Free };
+        let duration = lease.duration.min(MAX_LEASE_DURATION);
         match &self.first {
             None => {
                 self.first = Some((lease.version.clone(), at));
-                Judgement::Watching { left: duration }
+                LeaseLiveness::Watching { left: duration }
             }
-            Some((version, _)) if *version != lease.version => Judgement::Alive,
+            Some((version, _)) if *version != lease.version => LeaseLiveness::Alive,
             Some((_, since)) => {
                 let watched = at.saturating_sub(*since);
                 if watched >= duration {
-                    Judgement::Stale
+                    LeaseLiveness::Stale
                 } else {
-                    Judgement::Watching { left: duration.saturating_sub(watched) }
+                    LeaseLiveness::Watching { left: duration.saturating_sub(watched) }
                 }
             }
         }
@@ -98,17 +98,17 @@ impl LeaseWatch {
 }
 
 /// Formats `user@host:pid:uuid` as `user@host (pid 4711)`.
-pub fn readable(holder: &str) -> String {
-    apart(holder).map_or_else(|| holder.to_owned(), |(who, pid)| format!("{who} (pid {pid})"))
+pub fn format_holder(holder: &str) -> String {
+    split_identity(holder).map_or_else(|| holder.to_owned(), |(who, pid)| format!("{who} (pid {pid})"))
 }
 
 /// The holder's `user@host`, which is the operator name in the record.
 pub fn operator_of(holder: &str) -> &str {
-    apart(holder).map_or(holder, |(who, _)| who)
+    split_identity(holder).map_or(holder, |(who, _)| who)
 }
 
 /// Splits off `user@host` and the pid. The user name may contain colons.
-fn apart(holder: &str) -> Option<(&str, &str)> {
+fn split_identity(holder: &str) -> Option<(&str, &str)> {
     let (process, _uuid) = holder.rsplit_once(':')?;
     process.rsplit_once(':')
 }
@@ -131,30 +131,33 @@ mod tests {
 
     #[test]
     fn no_lease_and_a_released_one_are_free() {
-        assert_eq!(LeaseWatch::default().judge(None, SECOND), Judgement::Free);
-        assert_eq!(LeaseWatch::default().judge(Some(&lease(None, "1")), SECOND), Judgement::Free);
+        assert_eq!(LeaseWatch::default().observe(None, SECOND), LeaseLiveness::Free);
+        assert_eq!(LeaseWatch::default().observe(Some(&lease(None, "1")), SECOND), LeaseLiveness::Free);
     }
 
     #[test]
     fn a_renewal_shows_that_the_holder_is_alive() {
         let mut watch = LeaseWatch::default();
-        assert_eq!(watch.judge(Some(&lease(Some("a"), "1")), SECOND), Judgement::Watching { left: LEASE_DURATION });
-        assert_eq!(watch.judge(Some(&lease(Some("a"), "2")), 16 * SECOND), Judgement::Alive);
+        assert_eq!(
+            watch.observe(Some(&lease(Some("a"), "1")), SECOND),
+            LeaseLiveness::Watching { left: LEASE_DURATION }
+        );
+        assert_eq!(watch.observe(Some(&lease(Some("a"), "2")), 16 * SECOND), LeaseLiveness::Alive);
     }
 
     #[test]
     fn a_lease_is_stale_after_exactly_its_duration() {
         let mut watch = LeaseWatch::default();
         let held = lease(Some("a"), "1");
-        let _ = watch.judge(Some(&held), SECOND);
-        assert_eq!(watch.judge(Some(&held), 60 * SECOND), Judgement::Watching { left: SECOND });
-        assert_eq!(watch.judge(Some(&held), 61 * SECOND), Judgement::Stale);
+        let _ = watch.observe(Some(&held), SECOND);
+        assert_eq!(watch.observe(Some(&held), 60 * SECOND), LeaseLiveness::Watching { left: SECOND });
+        assert_eq!(watch.observe(Some(&held), 61 * SECOND), LeaseLiveness::Stale);
     }
 
     #[test]
     fn holder_identities_are_formatted() {
-        assert_eq!(readable("ann@laptop:4711:0f1e"), "ann@laptop (pid 4711)");
+        assert_eq!(format_holder("ann@laptop:4711:0f1e"), "ann@laptop (pid 4711)");
         assert_eq!(operator_of("ann@laptop:4711:0f1e"), "ann@laptop");
-        assert_eq!((readable("odd").as_str(), operator_of("odd")), ("odd", "odd"));
+        assert_eq!((format_holder("odd").as_str(), operator_of("odd")), ("odd", "odd"));
     }
 }

@@ -3,17 +3,17 @@
 use std::fmt;
 
 use super::persist::Persist;
-use super::resources::{ContainerResources, born_with, words};
+use super::resources::{ContainerResources, format_values, template_differences};
 use super::status::command;
 use super::workload::{WorkloadKind, WorkloadView};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NodeScaler {
+pub enum NodeAutoscaler {
     Karpenter,
     ClusterAutoscaler,
 }
 
-impl fmt::Display for NodeScaler {
+impl fmt::Display for NodeAutoscaler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Karpenter => "Karpenter",
@@ -22,19 +22,19 @@ impl fmt::Display for NodeScaler {
     }
 }
 
-impl NodeScaler {
+impl NodeAutoscaler {
     /// A warning that rescheduled pods lose the values. `None` if the values are persisted or the pods are not
     /// rescheduled.
-    pub fn told(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
+    pub fn warning(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
         let reference = &workload.reference;
-        let from_template = born_with(target, &workload.template);
+        let from_template = template_differences(target, &workload.template);
         if !persist.is_none() || from_template.is_empty() {
             return None;
         }
         let keeps = match reference.kind {
             // DaemonSet pods are created and deleted with their nodes.
             WorkloadKind::DaemonSet | WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::StatefulSet => {
-                match workload.delivery {
+                match workload.managed_by {
                     Some(delivery) => {
                         format!("`{}` writes them into {}", command("commit", reference), delivery.source())
                     }
@@ -48,7 +48,7 @@ impl NodeScaler {
         Some(format!(
             "{self} manages this cluster's nodes: a rescheduled pod gets {} from the template, not these \
              values; {keeps}",
-            words(&from_template)
+            format_values(&from_template)
         ))
     }
 }
@@ -58,7 +58,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::persist::Delivery;
+    use crate::core::persist::ManagedBy;
     use crate::core::testing::{containers, workload};
 
     const LOST: &str = "Karpenter manages this cluster's nodes: a rescheduled pod gets app: requests.cpu \
@@ -71,18 +71,18 @@ mod tests {
     #[case::delivered(
         "250m",
         Persist::None,
-        Some(Delivery::ArgoCd),
+        Some(ManagedBy::ArgoCd),
         "`kubectl kapr commit deployment/api -n shop` writes them into git"
     )]
     fn rescheduling_warning(
         #[case] cpu: &str,
         #[case] persist: Persist,
-        #[case] delivery: Option<Delivery>,
+        #[case] managed_by: Option<ManagedBy>,
         #[case] want: &str,
     ) {
-        let workload = WorkloadView { delivery, ..workload("requests.cpu=100m") };
+        let workload = WorkloadView { managed_by, ..workload("requests.cpu=100m") };
         let target = containers(&[("app", &format!("requests.cpu={cpu}"))]);
-        let told = NodeScaler::Karpenter.told(&workload, &target, persist);
-        assert_eq!(told.unwrap_or_default(), if want.is_empty() { String::new() } else { format!("{LOST}{want}") });
+        let reported = NodeAutoscaler::Karpenter.warning(&workload, &target, persist);
+        assert_eq!(reported.unwrap_or_default(), if want.is_empty() { String::new() } else { format!("{LOST}{want}") });
     }
 }

@@ -1,9 +1,9 @@
 //! Readable forms of the kubelet's and the API server's resize errors.
 
-use super::resources::Key;
+use super::resources::ResourceKey;
 
 /// Shortens a capacity error to `100m CPU left, 250m requested`. Other messages are unchanged.
-pub fn brief(message: &str) -> String {
+pub fn shorten_capacity_error(message: &str) -> String {
     let begins = |what: &str| message.find(what);
     let Some(start) = begins("cpu, requested: ").into_iter().chain(begins("memory, requested: ")).min() else {
         return message.to_owned();
@@ -12,7 +12,7 @@ pub fn brief(message: &str) -> String {
     let sentence = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(begins);
     let before = &message[..sentence.map_or(start, |at| at.min(start))];
     let ours = if before.ends_with(" is forbidden: ") { "" } else { before };
-    let lacks = message[start..].split("; ").map(lack).collect::<Option<Vec<_>>>();
+    let lacks = message[start..].split("; ").map(parse_shortfall).collect::<Option<Vec<_>>>();
     lacks.map_or_else(|| message.to_owned(), |lacks| format!("{ours}{}", lacks.join("; ")))
 }
 
@@ -21,7 +21,7 @@ pub fn resize_error(message: &str) -> String {
     let decrease = message.rsplit_once("attempting to set ").and_then(|(_, last)| {
         let (subject, rest) = last.split_once(" memory limit (")?;
         let (limit, rest) = rest.split_once(") below current usage (")?;
-        let (limit, usage) = Key::LimitsMemory.show_both(limit.parse().ok()?, rest.split_once(')')?.0.parse().ok()?);
+        let (limit, usage) = ResourceKey::LimitsMemory.display_pair(limit.parse().ok()?, rest.split_once(')')?.0.parse().ok()?);
         Some(format!(
             "{subject} memory limit {limit} is below current usage {usage}. The kubelet counts page cache as usage, so the limit may \
              still be safe: apply it with a restart (resizePolicy RestartContainer) or a rolling update"
@@ -31,17 +31,17 @@ pub fn resize_error(message: &str) -> String {
 }
 
 /// Parses `cpu, requested: 250, used: 1900, capacity: 2000`.
-fn lack(part: &str) -> Option<String> {
-    let key = if part.starts_with("cpu, ") { Key::RequestsCpu } else { Key::RequestsMemory };
+fn parse_shortfall(part: &str) -> Option<String> {
+    let key = if part.starts_with("cpu, ") { ResourceKey::RequestsCpu } else { ResourceKey::RequestsMemory };
     let number = |name: &str| part.split(", ").find_map(|piece| piece.strip_prefix(name)?.parse::<u64>().ok());
     let all = number("capacity: ").or_else(|| number("allocatable: "))?;
     let (left, word) = number("used: ").map_or((all, "allocatable"), |used| (all.saturating_sub(used), "left"));
-    Some(short(key, (left, word), number("requested: ")?))
+    Some(format_shortfall(key, (left, word), number("requested: ")?))
 }
 
 /// `left` is the available amount and `word` its label.
-pub fn short(key: Key, (left, word): (u64, &str), wanted: u64) -> String {
-    let (left, wanted) = key.show_both(left, wanted);
+pub fn format_shortfall(key: ResourceKey, (left, word): (u64, &str), wanted: u64) -> String {
+    let (left, wanted) = key.display_pair(left, wanted);
     format!("{left} {} {word}, {wanted} requested", if key.is_cpu() { "CPU" } else { "memory" })
 }
 
@@ -72,7 +72,7 @@ mod tests {
     #[case("somebody said 12582912", "somebody said 12582912")]
     #[case::cut_off("cpu, requested: 250, used: 19", "cpu, requested: 250, used: 19")]
     fn capacity_errors_are_shortened(#[case] message: &str, #[case] want: &str) {
-        assert_eq!(brief(message), want);
+        assert_eq!(shorten_capacity_error(message), want);
     }
 
     #[test]

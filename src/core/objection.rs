@@ -1,12 +1,12 @@
 //! Preflight errors: why a command may not start. Nothing has been changed. `render` has their messages and hints.
 
-use super::before::Lack;
+use super::before::MissingPermissions;
 use super::evidence::recheck::UnhealthyPod;
 use super::journal::Denial;
 use super::preemption::Preemption;
-use super::refusal::Refusal;
+use super::refusal::IneligibleReason;
 use super::resources::ContainerResources;
-use super::reversibility::OneWay;
+use super::reversibility::IrreversibleChange;
 use super::revision::Revision;
 use super::room::Shortage;
 use super::runtime;
@@ -14,10 +14,10 @@ use super::startup::preflight::TrialBlocker;
 use super::workload::WorkloadRef;
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum Objection {
+pub enum PreflightError {
     NamespaceNotFound(String),
     WorkloadNotFound(WorkloadRef),
-    MissingPermissions(Box<Lack>),
+    MissingPermissions(Box<MissingPermissions>),
     /// RBAC rejected the dry run, with this message.
     ResizeForbidden(String),
     Denied {
@@ -28,14 +28,14 @@ pub enum Objection {
     /// `reasons` has the first pod and the number of pods for each distinct reason.
     NoEligiblePods {
         workload: WorkloadRef,
-        reasons: Vec<(Box<str>, usize, Refusal)>,
+        reasons: Vec<(Box<str>, usize, IneligibleReason)>,
     },
-    Irreversible(OneWay),
+    Irreversible(IrreversibleChange),
     DryRunRejected {
         workload: WorkloadRef,
         target: ContainerResources,
         pod: Box<str>,
-        reason: Box<Refusal>,
+        reason: Box<IneligibleReason>,
     },
     QuotaExceeded {
         workload: WorkloadRef,
@@ -52,7 +52,7 @@ pub enum Objection {
     },
     HeapExceedsLimit {
         workload: WorkloadRef,
-        runtime: Box<runtime::Found>,
+        runtime: Box<runtime::HeapCheck>,
     },
     /// `--require-history` found usage above the memory limit, or no data.
     HistoryRisk {
@@ -126,7 +126,7 @@ pub enum Objection {
     WithHint(Box<Self>, String),
 }
 
-impl Objection {
+impl PreflightError {
     pub fn new(message: impl Into<String>) -> Self {
         Self::Message(message.into())
     }

@@ -2,18 +2,18 @@
 
 use super::analysis::evaluators::memory_headroom;
 use super::journal::{Denial, Record};
-use super::resources::{ContainerResources, Key};
+use super::resources::{ContainerResources, ResourceKey};
 use super::rollout::cause::Cause;
 
 /// One warning per container, for the highest limit at which it was OOM-killed.
 pub fn warnings(record: &Record, target: &ContainerResources) -> Vec<String> {
     let warning = |container: &String| {
-        let limit_in = |values: &ContainerResources| values.get(container)?.get(Key::LimitsMemory);
+        let limit_in = |values: &ContainerResources| values.get(container)?.get(ResourceKey::LimitsMemory);
         let limit = limit_in(target)?;
-        let denials = record.folded.denied.values().filter(|denial| denial.target != *target);
+        let denials = record.compacted.denied.values().filter(|denial| denial.target != *target);
         let kills = denials.filter(|denial| was_oom_killed(denial, container));
         let (denied, run) = kills.filter_map(|denial| Some((limit_in(&denial.target)?, denial.run))).max()?;
-        let (shown, denied_shown) = Key::LimitsMemory.show_both(limit, denied);
+        let (shown, denied_shown) = ResourceKey::LimitsMemory.display_pair(limit, denied);
         (limit <= denied).then(|| {
             format!(
                 "container {container} was OOM-killed at limits.memory {denied_shown} in run {run}, which was denied; {shown} is \
@@ -69,7 +69,7 @@ mod tests {
     fn after_32mi_was_denied(#[case] cause: Cause, #[case] target: &str, #[case] warns: bool) {
         let (mut record, denied) = (Record::default(), containers(&[("app", "limits.memory=32Mi")]));
         let denial = Denial { run: 4, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target: denied };
-        record.folded.denied.insert("revision".into(), denial);
+        record.compacted.denied.insert("revision".into(), denial);
         let found = warnings(&record, &containers(&[("app", target)])).concat();
         assert_eq!(found.contains("OOM-killed at limits.memory 32Mi in run 4"), warns, "{found}");
     }

@@ -4,25 +4,26 @@
 //! 1.37). A resize must update them too, or no container could grow and a decrease would free no capacity.
 
 use super::pod::{ContainerView, PodView};
-use super::refusal::Refusal;
-use super::resources::{Key, Resources};
+use super::refusal::IneligibleReason;
+use super::resources::{ResourceKey, Resources};
 
 /// The pod-level resources after the containers change to `block`. Values that `template` sets are kept.
 pub fn after(pod: &PodView, template: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
-    let mut after = pod.own;
+    let mut after = pod.pod_level;
     if after.is_empty() {
         return after;
     }
-    let (now, then) = (together(pod, |_, view| view.desired), together(pod, block));
-    for (request, limit) in Key::PAIRS {
-        let is_defaulted =
-            |key: Key, made: Option<u64>| made.is_some() && pod.own.get(key) == made && template.get(key) != made;
+    let (now, then) = (container_totals(pod, |_, view| view.desired), container_totals(pod, block));
+    for (request, limit) in ResourceKey::PAIRS {
+        let is_defaulted = |key: ResourceKey, made: Option<u64>| {
+            made.is_some() && pod.pod_level.get(key) == made && template.get(key) != made
+        };
         if is_defaulted(request, now.get(request)) {
             after.set(request, then.get(request));
         }
         // The limit is never below the request.
         let made = |sum: &Resources, own: &Resources| Some(sum.get(limit)?.max(own.get(request).unwrap_or(0)));
-        if is_defaulted(limit, made(&now, &pod.own)) {
+        if is_defaulted(limit, made(&now, &pod.pod_level)) {
             after.set(limit, made(&then, &after));
         }
     }
@@ -30,14 +31,18 @@ pub fn after(pod: &PodView, template: &Resources, block: impl Fn(&str, &Containe
 }
 
 /// The pod's effective resources if its containers had `block`.
-pub fn counted(pod: &PodView, template: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
+pub fn effective(pod: &PodView, template: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
     pod.footprint(&block).overlaid(&after(pod, template, &block))
 }
 
 /// Checks that the containers would stay within the pod-level resources `own`.
-pub fn judge(pod: &PodView, own: &Resources, block: impl Fn(&str, &ContainerView) -> Resources) -> Result<(), Refusal> {
+pub fn check_containers_fit(
+    pod: &PodView,
+    own: &Resources,
+    block: impl Fn(&str, &ContainerView) -> Resources,
+) -> Result<(), IneligibleReason> {
     let sum = pod.footprint(&block);
-    for (request, limit) in Key::PAIRS {
+    for (request, limit) in ResourceKey::PAIRS {
         for (name, view) in &pod.containers {
             let wanted = block(name, view).get(limit);
             refuse(Some(name), (limit, wanted), (limit, own.get(limit)))?;
@@ -48,19 +53,27 @@ pub fn judge(pod: &PodView, own: &Resources, block: impl Fn(&str, &ContainerView
     Ok(())
 }
 
-fn refuse(container: Option<&str>, wanted: (Key, Option<u64>), own: (Key, Option<u64>)) -> Result<(), Refusal> {
+fn refuse(
+    container: Option<&str>,
+    wanted: (ResourceKey, Option<u64>),
+    own: (ResourceKey, Option<u64>),
+) -> Result<(), IneligibleReason> {
     match (wanted, own) {
-        ((key, Some(wanted)), (own_key, Some(own))) if wanted > own => {
-            Err(Refusal::PodHoldsLess { container: container.map(str::to_owned), key, wanted, own_key, own })
-        }
+        ((key, Some(wanted)), (own_key, Some(own))) if wanted > own => Err(IneligibleReason::ExceedsPodLevel {
+            container: container.map(str::to_owned),
+            key,
+            wanted,
+            own_key,
+            own,
+        }),
         _ => Ok(()),
     }
 }
 
 /// The sum of the requests, and of each limit that every container sets.
-fn together(pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
+fn container_totals(pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
     let mut sum = pod.footprint(&block);
-    for (_, limit) in Key::PAIRS {
+    for (_, limit) in ResourceKey::PAIRS {
         if pod.containers.iter().any(|(name, view)| block(name, view).get(limit).is_none()) {
             sum.set(limit, None);
         }
@@ -93,7 +106,7 @@ mod tests {
         let block = testing::block;
         let mut pod =
             testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m,limits.cpu=50m")]);
-        pod.own = block(own);
+        pod.pod_level = block(own);
         let small = |_: &str, view: &ContainerView| view.desired;
         let large = |name: &str, view: &ContainerView| {
             if name == "app" { block("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
@@ -101,7 +114,7 @@ mod tests {
         let grown = after(&pod, &block(template), large);
         assert_eq!(grown, block(want));
         // The rollback needs only the pod's current state.
-        let mut pod = PodView { own: grown, ..pod };
+        let mut pod = PodView { pod_level: grown, ..pod };
         let before = pod.containers["app"].desired;
         pod.containers.get_mut("app").unwrap().desired = block("requests.cpu=40m,limits.cpu=150m");
         let restored = |name: &str, view: &ContainerView| if name == "app" { before } else { small(name, view) };
@@ -111,8 +124,8 @@ mod tests {
     #[test]
     fn a_limit_is_defaulted_only_if_every_container_has_one() {
         let mut pod = testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m")]);
-        pod.own = testing::block("requests.cpu=100m,limits.cpu=100m");
+        pod.pod_level = testing::block("requests.cpu=100m,limits.cpu=100m");
         let large = |_: &str, _: &ContainerView| testing::block("requests.cpu=20m,limits.cpu=90m");
-        assert_eq!(after(&pod, &Resources::default(), large), pod.own);
+        assert_eq!(after(&pod, &Resources::default(), large), pod.pod_level);
     }
 }

@@ -10,10 +10,10 @@ use super::eligibility::{self, Eligible};
 use super::own;
 use super::pod::{ContainerView, PodUid, PodView};
 use super::policy::Policy;
-use super::refusal::Refusal;
+use super::refusal::IneligibleReason;
 use super::resources::{ContainerResources, Resources};
-use super::reversibility::{self, OneWay};
-use super::room::Change;
+use super::reversibility::{self, IrreversibleChange};
+use super::room::PodResize;
 use super::selection;
 use super::share::Share;
 use super::workload::WorkloadView;
@@ -40,29 +40,29 @@ pub struct PodPlan {
     pub node: Option<Arc<str>>,
     /// The target containers' current resources. Shared, because thousands of pods have few distinct values.
     pub before: Arc<ContainerResources>,
-    pub verdict: Result<Eligible, Refusal>,
+    pub eligibility: Result<Eligible, IneligibleReason>,
     /// What the scheduler and quotas count for the pod.
-    pub counts: Counts,
+    pub effective: BeforeAfter,
     /// Pod-level resources, if any.
-    pub own: Option<Box<Counts>>,
+    pub pod_level: Option<Box<BeforeAfter>>,
     /// See [`PodView::preempts_below`].
     pub preempts_below: Option<i32>,
     /// Changes that cannot be rolled back on this pod.
-    pub one_way: Vec<OneWay>,
+    pub one_way: Vec<IrreversibleChange>,
     /// The zero-based step that selects the pod.
     pub step: Option<usize>,
 }
 
 /// Before and after the resize.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
-pub struct Counts {
+pub struct BeforeAfter {
     pub before: Resources,
     pub after: Resources,
 }
 
 /// Pods with the same resources and changes, for which one dry run is enough.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Shape {
+pub struct PodShape {
     /// Indices into `Plan::pods`. The first pod represents the others.
     pub pods: Vec<usize>,
 }
@@ -75,10 +75,10 @@ pub fn plan<'a>(
     policy: &Policy,
     server_minor: u32,
 ) -> Plan {
-    let context = eligibility::Context::of(workload, policy, server_minor);
+    let context = eligibility::EligibilityContext::of(workload, policy, server_minor);
     let mut eligible = Vec::new();
     let mut refused = Vec::new();
-    let mut blocks = Blocks::default();
+    let mut blocks = ResourcesInterner::default();
     for pod in pods {
         let before = blocks.before(pod, target);
         let mut planned = PodPlan {
@@ -86,26 +86,26 @@ pub fn plan<'a>(
             uid: pod.uid.clone(),
             node: pod.node.clone(),
             before,
-            verdict: eligibility::judge(pod, target, &context),
-            counts: Counts::default(),
-            own: None,
+            eligibility: eligibility::check_eligibility(pod, target, &context),
+            effective: BeforeAfter::default(),
+            pod_level: None,
             preempts_below: pod.preempts_below,
             one_way: Vec::new(),
             step: None,
         };
-        if let Ok(verdict) = &mut planned.verdict {
+        if let Ok(verdict) = &mut planned.eligibility {
             verdict.changes = blocks.shared(Arc::clone(&verdict.changes));
-            (planned.counts, planned.own) = counts(pod, &verdict.changes, &workload.own);
+            (planned.effective, planned.pod_level) = counts(pod, &verdict.changes, &workload.pod_level);
             planned.one_way = one_way(pod, &planned.before, target, server_minor);
             eligible.push(planned);
         } else {
             refused.push(planned);
         }
     }
-    let steps = policy.steps.careful(eligible.len());
+    let steps = policy.steps.with_safe_first_step(eligible.len());
     let steps = steps.shares().iter();
     let steps = steps.map(|share| PlannedStep { share: *share, pods: share.of(eligible.len()) }).collect::<Vec<_>>();
-    eligible.sort_by_cached_key(|pod| selection::stable_place(&workload.uid, &pod.uid));
+    eligible.sort_by_cached_key(|pod| selection::stable_hash_key(&workload.uid, &pod.uid));
     for (at, pod) in eligible.iter_mut().enumerate() {
         pod.step = steps.iter().position(|step| at < step.pods);
     }
@@ -115,25 +115,30 @@ pub fn plan<'a>(
     Plan { pods, steps }
 }
 
-fn counts(pod: &PodView, changes: &ContainerResources, template: &Resources) -> (Counts, Option<Box<Counts>>) {
+fn counts(
+    pod: &PodView,
+    changes: &ContainerResources,
+    template: &Resources,
+) -> (BeforeAfter, Option<Box<BeforeAfter>>) {
     let after = |name: &str, container: &ContainerView| match changes.get(name) {
         Some(changes) => container.desired.overlaid(changes),
         None => container.desired,
     };
-    let before = own::counted(pod, template, |_, container| container.desired);
-    let own = (!pod.own.is_empty()).then(|| Counts { before: pod.own, after: own::after(pod, template, after) });
-    (Counts { before, after: own::counted(pod, template, after) }, own.map(Box::new))
+    let before = own::effective(pod, template, |_, container| container.desired);
+    let own = (!pod.pod_level.is_empty())
+        .then(|| BeforeAfter { before: pod.pod_level, after: own::after(pod, template, after) });
+    (BeforeAfter { before, after: own::effective(pod, template, after) }, own.map(Box::new))
 }
 
 /// Interner for container resources.
 #[derive(Default)]
-struct Blocks {
+struct ResourcesInterner {
     all: BTreeSet<Arc<ContainerResources>>,
     /// Most pods equal the previous one.
     last: Option<Arc<ContainerResources>>,
 }
 
-impl Blocks {
+impl ResourcesInterner {
     /// The pod's current resources for the target containers.
     fn before(&mut self, pod: &PodView, target: &ContainerResources) -> Arc<ContainerResources> {
         let is_same = |last: &&Arc<ContainerResources>| {
@@ -161,31 +166,35 @@ pub fn one_way(
     before: &ContainerResources,
     target: &ContainerResources,
     server_minor: u32,
-) -> Vec<OneWay> {
+) -> Vec<IrreversibleChange> {
     let memory_restarts = target
         .keys()
         .filter(|name| pod.containers.get(name.as_str()).is_some_and(|container| container.restarts_on.memory))
         .cloned()
         .collect();
-    reversibility::judge(before, target, &reversibility::Context { server_minor, memory_restarts })
+    reversibility::irreversible_changes(
+        before,
+        target,
+        &reversibility::ReversibilityContext { server_minor, memory_restarts },
+    )
 }
 
 impl Plan {
     pub fn eligible(&self) -> impl Iterator<Item = (&PodPlan, &Eligible)> {
-        self.pods.iter().filter_map(|pod| pod.verdict.as_ref().ok().map(|eligible| (pod, eligible)))
+        self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().ok().map(|eligible| (pod, eligible)))
     }
 
-    pub fn refused(&self) -> impl Iterator<Item = (&PodPlan, &Refusal)> {
-        self.pods.iter().filter_map(|pod| pod.verdict.as_ref().err().map(|refusal| (pod, refusal)))
+    pub fn ineligible(&self) -> impl Iterator<Item = (&PodPlan, &IneligibleReason)> {
+        self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().err().map(|refusal| (pod, refusal)))
     }
 
     /// The resource changes of the selected pods.
-    pub fn changes(&self) -> Vec<Change> {
+    pub fn changes(&self) -> Vec<PodResize> {
         let changing = self.eligible().map(|(pod, _)| pod).filter(|pod| pod.step.is_some());
-        let change = |pod: &PodPlan| Change {
+        let change = |pod: &PodPlan| PodResize {
             uid: pod.uid.clone(),
             node: pod.node.clone(),
-            counts: pod.counts,
+            effective: pod.effective,
             preempts_below: pod.preempts_below,
         };
         changing.map(change).collect()
@@ -198,23 +207,23 @@ impl Plan {
 
     /// Selected pods that have the target in their spec but not in their status.
     pub fn waiting(&self) -> usize {
-        self.eligible().filter(|(pod, eligible)| eligible.waits && pod.step.is_some()).count()
+        self.eligible().filter(|(pod, eligible)| eligible.is_pending && pod.step.is_some()).count()
     }
 
     /// Eligible pods that are not at target and that no step selects.
-    pub fn beyond_steps(&self) -> usize {
+    pub fn unselected(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_none()).count()
     }
 
     /// The minimum duration of the run. A step that adds no pod takes no time.
-    pub fn least_time(&self, policy: &Policy) -> Duration {
+    pub fn min_duration(&self, policy: &Policy) -> Duration {
         let before = std::iter::once(0).chain(self.steps.iter().map(|step| step.pods));
         let growing = self.steps.iter().zip(before).filter(|(step, before)| step.pods > *before).count();
-        policy.step_takes().saturating_mul(u32::try_from(growing).unwrap_or(u32::MAX))
+        policy.min_step_duration().saturating_mul(u32::try_from(growing).unwrap_or(u32::MAX))
     }
 
     /// The distinct changes that cannot be rolled back in place.
-    pub fn one_way(&self) -> BTreeSet<&OneWay> {
+    pub fn one_way(&self) -> BTreeSet<&IrreversibleChange> {
         self.pods.iter().flat_map(|pod| &pod.one_way).collect()
     }
 
@@ -230,17 +239,18 @@ impl Plan {
     }
 
     /// The pods to resize, grouped by identical patches.
-    pub fn shapes(&self) -> Vec<Shape> {
-        let mut shapes = BTreeMap::<(&ContainerResources, &ContainerResources, Option<&Counts>), Vec<usize>>::new();
+    pub fn shapes(&self) -> Vec<PodShape> {
+        let mut shapes =
+            BTreeMap::<(&ContainerResources, &ContainerResources, Option<&BeforeAfter>), Vec<usize>>::new();
         for (at, pod) in self.pods.iter().enumerate() {
-            if let Ok(eligible) = &pod.verdict
+            if let Ok(eligible) = &pod.eligibility
                 && pod.step.is_some()
                 && !eligible.at_target
             {
-                shapes.entry((&*pod.before, &*eligible.changes, pod.own.as_deref())).or_default().push(at);
+                shapes.entry((&*pod.before, &*eligible.changes, pod.pod_level.as_deref())).or_default().push(at);
             }
         }
-        shapes.into_values().map(|pods| Shape { pods }).collect()
+        shapes.into_values().map(|pods| PodShape { pods }).collect()
     }
 }
 
@@ -263,6 +273,6 @@ mod tests {
             ["a", "b"].map(|uid| PodView { uid: PodUid::new(uid), ..testing::pod(&[("app", "requests.cpu=20m")]) });
         let target = testing::containers(&[("app", "requests.cpu=25m")]);
         let plan = plan(&testing::workload(""), &pods, &target, &policy, 37);
-        assert_eq!(plan.least_time(&policy), Duration::from_secs(want));
+        assert_eq!(plan.min_duration(&policy), Duration::from_secs(want));
     }
 }

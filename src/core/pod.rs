@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::containers::Containers;
-use super::footprint::footprint;
-use super::resources::{Amounts, ContainerResources, Key, Resources};
+use super::footprint::effective_resources;
+use super::resources::{Amounts, ContainerResources, ResourceKey, Resources};
 
 /// A pod's UID. Pods are tracked by UID because names can be reused.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -66,9 +66,9 @@ pub struct PodView {
     /// A resize may preempt pods below this priority; `None` if it cannot preempt.
     pub preempts_below: Option<i32>,
     /// Why the pod cannot be resized to any target.
-    pub oddity: Option<PodOddity>,
+    pub unresizable: Option<UnresizablePod>,
     /// Pod-level resources (`spec.resources`). Usually empty.
-    pub own: Resources,
+    pub pod_level: Resources,
     /// The transition time of the `Ready` condition, if it is true.
     pub ready_since: Option<Timestamp>,
     /// The `PodResizePending` condition.
@@ -83,7 +83,7 @@ pub struct PodView {
 
 /// A kind of pod that the resize subresource rejects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PodOddity {
+pub enum UnresizablePod {
     /// A static pod's mirror: `static pods cannot be resized`.
     Mirror,
     /// `windows pods cannot be resized`.
@@ -125,13 +125,13 @@ pub struct ContainerView {
     /// The resources whose `resizePolicy` is `RestartContainer`.
     pub restarts_on: RestartsOn,
     /// The values of `desired` that were rounded down to whole bytes.
-    pub fractions: Fractions,
+    pub fractions: FractionalBytes,
     /// It has a startup CPU boost that another controller will revert.
     pub is_boosted: bool,
     pub restart_count: u32,
     pub state: ContainerState,
     /// `lastState.terminated`.
-    pub last_end: Option<ContainerEnd>,
+    pub previous_termination: Option<ContainerTermination>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -142,17 +142,17 @@ pub struct RestartsOn {
 
 /// Memory values with fractional bytes in the spec. The kubelet reports them rounded, so it never completes a resize.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Fractions {
+pub struct FractionalBytes {
     pub requests: bool,
     pub limits: bool,
 }
 
-impl Fractions {
-    pub const fn of(self, key: Key) -> bool {
+impl FractionalBytes {
+    pub const fn of(self, key: ResourceKey) -> bool {
         match key {
-            Key::RequestsMemory => self.requests,
-            Key::LimitsMemory => self.limits,
-            Key::RequestsCpu | Key::LimitsCpu => false,
+            ResourceKey::RequestsMemory => self.requests,
+            ResourceKey::LimitsMemory => self.limits,
+            ResourceKey::RequestsCpu | ResourceKey::LimitsCpu => false,
         }
     }
 }
@@ -167,20 +167,20 @@ pub enum ContainerState {
     Waiting {
         reason: Box<str>,
     },
-    Terminated(ContainerEnd),
+    Terminated(ContainerTermination),
     /// No status yet.
     Unknown,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct ContainerEnd {
+pub struct ContainerTermination {
     pub reason: Box<str>,
     pub exit_code: i32,
     pub finished_at: Option<Timestamp>,
 }
 
-impl ContainerEnd {
+impl ContainerTermination {
     pub fn is_oom_kill(&self) -> bool {
         &*self.reason == "OOMKilled"
     }
@@ -208,11 +208,11 @@ impl PodView {
         };
         // Fast path for large plans: without init containers, the order does not matter.
         if !self.has_init_containers() {
-            return footprint(self.containers.iter().map(one).map(|(_, role, block)| (role, block)));
+            return effective_resources(self.containers.iter().map(one).map(|(_, role, block)| (role, block)));
         }
         let mut ordered = self.containers.iter().map(one).collect::<Vec<_>>();
         ordered.sort_by_key(|(position, ..)| *position);
-        footprint(ordered.into_iter().map(|(_, role, block)| (role, block)))
+        effective_resources(ordered.into_iter().map(|(_, role, block)| (role, block)))
     }
 
     /// Whether this view is older than `other`, a view of the same pod: a lower generation, or the same one with a
@@ -230,14 +230,14 @@ impl PodView {
 
 impl ContainerView {
     /// The current termination, or else the previous one.
-    pub const fn last_termination(&self) -> Option<&ContainerEnd> {
-        if let ContainerState::Terminated(end) = &self.state { Some(end) } else { self.last_end.as_ref() }
+    pub const fn last_termination(&self) -> Option<&ContainerTermination> {
+        if let ContainerState::Terminated(end) = &self.state { Some(end) } else { self.previous_termination.as_ref() }
     }
 
     /// Whether changing these keys restarts the container: one restart for the whole change (KEP-1287).
     pub fn restarts_for(&self, changes: &Resources) -> bool {
-        changes
-            .present()
-            .any(|(key, _): (Key, u64)| if key.is_cpu() { self.restarts_on.cpu } else { self.restarts_on.memory })
+        changes.present().any(
+            |(key, _): (ResourceKey, u64)| if key.is_cpu() { self.restarts_on.cpu } else { self.restarts_on.memory },
+        )
     }
 }

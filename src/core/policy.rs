@@ -128,25 +128,25 @@ impl Policy {
     }
 
     /// The wait after a step: the longer of the pause and the analysis window plus collection lag.
-    pub fn rest(&self) -> Duration {
+    pub fn wait_after_step(&self) -> Duration {
         let analysis = &self.analysis;
         let window = analysis.lookback.saturating_add(analysis.collection_lag);
-        if analysis.is_on() { self.pause.max(window) } else { self.pause }
+        if analysis.is_enabled() { self.pause.max(window) } else { self.pause }
     }
 
     /// The minimum duration of a step.
-    pub fn step_takes(&self) -> Duration {
-        self.rest() + self.min_ready
+    pub fn min_step_duration(&self) -> Duration {
+        self.wait_after_step() + self.min_ready
     }
 
     /// The recorded form: without passwords, tokens or preflight-only settings.
     #[must_use]
-    pub fn kept(&self) -> Self {
+    pub fn for_record(&self) -> Self {
         Self { require_history: None, ..self.redacted() }
     }
 
     pub fn queries_prometheus(&self) -> bool {
-        self.analysis.is_on() || self.require_history.is_some()
+        self.analysis.is_enabled() || self.require_history.is_some()
     }
 
     /// Every setting, without passwords and tokens.
@@ -188,7 +188,7 @@ pub struct PolicyPatch {
 
 impl PolicyPatch {
     /// Applies this patch on top of `policy`.
-    pub fn over(&self, policy: Policy) -> Policy {
+    pub fn apply_to(&self, policy: Policy) -> Policy {
         let analysis = policy.analysis;
         Policy {
             steps: self.steps.clone().unwrap_or(policy.steps),
@@ -209,14 +209,14 @@ impl PolicyPatch {
             verify_startup: self.verify_startup.or(policy.verify_startup),
             allow_unhealthy: self.allow_unhealthy.unwrap_or(policy.allow_unhealthy),
             analysis: match &self.analysis {
-                Some(patch) => patch.over(analysis),
+                Some(patch) => patch.apply_to(analysis),
                 None => analysis,
             },
         }
     }
 
     /// Describes the first field that is out of range, if any.
-    pub fn complaint(&self) -> Option<String> {
+    pub fn validation_error(&self) -> Option<String> {
         let counts = [("maxInFlight", self.max_in_flight), ("maxUnavailable", self.max_unavailable)];
         if let Some((name, _)) = counts.into_iter().find(|(_, count)| *count == Some(0)) {
             return Some(format!("{name}: must be at least 1"));
@@ -241,7 +241,7 @@ impl PolicyPatch {
 }
 
 /// Longer durations are probably typos, and could overflow timestamps.
-pub const LONGEST_WAIT: Duration = Duration::from_hours(365 * 24);
+pub const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
 /// Parses a duration of at most a year.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
@@ -256,7 +256,7 @@ pub fn parse_timeout(text: &str) -> Result<Duration, String> {
 }
 
 pub fn within_a_year(duration: Duration) -> Result<Duration, String> {
-    if duration > LONGEST_WAIT {
+    if duration > MAX_DURATION {
         return Err("must be at most 365d".to_owned());
     }
     Ok(duration)
@@ -315,7 +315,7 @@ mod tests {
     #[test]
     fn a_patch_overrides_only_the_fields_it_sets() {
         let patch: PolicyPatch = serde_json::from_str(r#"{"pause":"5s","steps":["1","100%"]}"#).unwrap();
-        let got = patch.over(Policy::default());
+        let got = patch.apply_to(Policy::default());
         assert_eq!(got.pause, Duration::from_secs(5));
         assert_eq!(got.steps.to_string(), "1,100%");
         assert_eq!(got.min_ready, Policy::default().min_ready);
@@ -324,7 +324,7 @@ mod tests {
     #[test]
     fn durations_range_from_zero_to_a_year() {
         assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
-        assert_eq!(parse_duration("365d"), Ok(LONGEST_WAIT));
+        assert_eq!(parse_duration("365d"), Ok(MAX_DURATION));
         for absurd in ["366d", "9999999y", "18446744073709551615s"] {
             assert_eq!(parse_duration(absurd).unwrap_err(), "must be at most 365d");
         }

@@ -1,35 +1,35 @@
 //! Prediction of the pods that a resize would preempt. Since Kubernetes 1.38, the scheduler preempts lower-priority
 //! pods for a resize that does not fit, even against their PDBs. A dry run does not show this.
 
-use super::journal::{Fate, Run};
+use super::journal::{PodDisposition, Run};
 use super::own;
-use super::plan::Counts;
+use super::plan::BeforeAfter;
 use super::pod::{ContainerView, PodView};
-use super::resources::{Amounts, Key, Resources};
-use super::room::{Change, NodeRoom, Shortage, Tenant, shortages};
+use super::resources::{Amounts, ResourceKey, Resources};
+use super::room::{NodeCapacity, NodePod, PodResize, Shortage, shortages};
 use super::workload::WorkloadRef;
 
 /// The first minor version in which a resize preempts pods.
-pub const SINCE: u32 = 38;
+pub const RESIZE_PREEMPTION_SINCE: u32 = 38;
 
 /// Pods named in a message.
 const NAMED: usize = 5;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Preemption {
-    Nobody,
+    NoVictims,
     /// The victims, as `namespace/name`.
-    Leave(Vec<Box<str>>),
+    Victims(Vec<Box<str>>),
     /// The number of high-priority pods that grow on nodes that cannot be read.
     Unknown(usize),
 }
 
 impl Preemption {
     /// `None` if no pod would be preempted.
-    pub fn told(&self, workload: &WorkloadRef) -> Option<String> {
+    pub fn message(&self, workload: &WorkloadRef) -> Option<String> {
         match self {
-            Self::Nobody => None,
-            Self::Leave(pods) => {
+            Self::NoVictims => None,
+            Self::Victims(pods) => {
                 let named = pods.iter().take(NAMED).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
                 let more = pods.len().saturating_sub(NAMED);
                 let more = if more > 0 { format!(" and {more} more") } else { String::new() };
@@ -44,79 +44,81 @@ impl Preemption {
     }
 }
 
-pub fn judge(changes: &[Change], nodes: &[NodeRoom]) -> Preemption {
-    let leave = nodes.iter().flat_map(|node| leavers(changes, node)).collect::<Vec<_>>();
+pub fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Preemption {
+    let leave = nodes.iter().flat_map(|node| victims_on_node(changes, node)).collect::<Vec<_>>();
     if !leave.is_empty() {
-        return Preemption::Leave(leave);
+        return Preemption::Victims(leave);
     }
     // Pods below the default priority are meant to be preempted.
-    let is_seen = |pod: &Change| nodes.iter().any(|node| node.sees_all && pod.node.as_ref() == Some(&node.name));
+    let is_seen = |pod: &PodResize| nodes.iter().any(|node| node.has_all_pods && pod.node.as_ref() == Some(&node.name));
     match changes.iter().filter(|pod| may_preempt(pod) && !is_seen(pod)).count() {
-        0 => Preemption::Nobody,
+        0 => Preemption::NoVictims,
         pods => Preemption::Unknown(pods),
     }
 }
 
 /// Whether the pod grows and could preempt pods of the default priority.
-pub fn may_preempt(pod: &Change) -> bool {
+pub fn may_preempt(pod: &PodResize) -> bool {
     pod.preempts_below.is_some_and(|priority| priority > 0) && pod.grows()
 }
 
 /// The changes of rolling the run back. `template` has the template's pod-level resources.
-pub fn back(run: &Run, pods: &[PodView], template: &Resources) -> Vec<Change> {
+pub fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Vec<PodResize> {
     let change = |pod: &PodView| {
-        let intent = run.intents.get(&pod.uid).filter(|intent| intent.fate != Fate::Foreign)?;
+        let intent = run.pods.get(&pod.uid).filter(|intent| intent.disposition != PodDisposition::Foreign)?;
         let before = |name: &str, view: &ContainerView| {
             intent.baseline.get(name).map_or(view.desired, |baseline| view.desired.overlaid(baseline))
         };
-        let counts = Counts {
-            before: own::counted(pod, template, |_, view| view.desired),
-            after: own::counted(pod, template, before),
+        let effective = BeforeAfter {
+            before: own::effective(pod, template, |_, view| view.desired),
+            after: own::effective(pod, template, before),
         };
         let preempts_below = pod.preempts_below;
-        Some(Change { uid: pod.uid.clone(), node: pod.node.clone(), counts, preempts_below })
+        Some(PodResize { uid: pod.uid.clone(), node: pod.node.clone(), effective, preempts_below })
     };
     pods.iter().filter_map(change).collect()
 }
 
 /// Shortages on the nodes where preemption would not resolve them.
-pub fn lasting_shortages(changes: &[Change], nodes: &[NodeRoom], can_preempt: bool) -> Vec<Shortage> {
-    let preempts = |node: &&NodeRoom| can_preempt && !leavers(changes, node).is_empty();
+pub fn unresolved_shortages(changes: &[PodResize], nodes: &[NodeCapacity], can_preempt: bool) -> Vec<Shortage> {
+    let preempts = |node: &&NodeCapacity| can_preempt && !victims_on_node(changes, node).is_empty();
     let nodes = nodes.iter().filter(|node| !preempts(node)).cloned().collect::<Vec<_>>();
     shortages(changes, &nodes)
 }
 
 /// The capacity warnings for a rollback.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WayBack {
+pub struct RollbackCapacity {
     /// The pods that the scheduler would preempt.
-    pub leave: Option<String>,
+    pub preemption: Option<String>,
     /// Nodes that lack capacity.
-    pub too_full: Vec<String>,
+    pub shortages: Vec<String>,
 }
 
-impl WayBack {
-    pub fn new(workload: &WorkloadRef, changes: &[Change], nodes: &[NodeRoom], can_preempt: bool) -> Self {
+impl RollbackCapacity {
+    pub fn new(workload: &WorkloadRef, changes: &[PodResize], nodes: &[NodeCapacity], can_preempt: bool) -> Self {
         Self {
-            leave: can_preempt.then(|| judge(changes, nodes)).and_then(|judged| judged.told(workload)),
-            too_full: lasting_shortages(changes, nodes, can_preempt).iter().map(ToString::to_string).collect(),
+            preemption: can_preempt
+                .then(|| predict_preemption(changes, nodes))
+                .and_then(|judged| judged.message(workload)),
+            shortages: unresolved_shortages(changes, nodes, can_preempt).iter().map(ToString::to_string).collect(),
         }
     }
 }
 
 /// Simulates the resizes on this node in order, and returns the victims.
-fn leavers(changes: &[Change], node: &NodeRoom) -> Vec<Box<str>> {
-    let mut tenants = node.tenants.clone();
+fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> {
+    let mut tenants = node.pods.clone();
     let mut gone = Vec::new();
     for pod in changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)) {
         let Some(at) = tenants.iter().position(|tenant| tenant.uid == pod.uid) else { continue };
         let mut own = tenants.remove(at);
         let of = |block: &Resources| block.requests;
         // The pod overhead is unchanged.
-        let beside = own.asks.with(of(&pod.counts.before), u64::saturating_sub);
-        let wants = beside.with(of(&pod.counts.after), u64::saturating_add);
-        if let Some(left) = make_room(node, &mut tenants, pod.preempts_below, wants) {
-            own.asks = wants;
+        let beside = own.requests.combine(of(&pod.effective.before), u64::saturating_sub);
+        let wants = beside.combine(of(&pod.effective.after), u64::saturating_add);
+        if let Some(left) = select_victims(node, &mut tenants, pod.preempts_below, wants) {
+            own.requests = wants;
             gone.extend(left);
         }
         tenants.push(own);
@@ -125,25 +127,27 @@ fn leavers(changes: &[Change], node: &NodeRoom) -> Vec<Box<str>> {
 }
 
 /// The victims that let `wants` fit. `None` if it cannot fit, in which case no pod is preempted.
-fn make_room(
-    node: &NodeRoom,
-    tenants: &mut Vec<Tenant>,
+fn select_victims(
+    node: &NodeCapacity,
+    tenants: &mut Vec<NodePod>,
     preempts_below: Option<i32>,
     wants: Amounts,
 ) -> Option<Vec<Box<str>>> {
     let fits = |sum: Amounts| {
         let within = |asked: Option<u64>, most: Option<u64>| asked.unwrap_or(0) <= most.unwrap_or(u64::MAX);
         let get = |amounts: Amounts, key| Resources { requests: amounts, limits: Amounts::default() }.get(key);
-        [Key::RequestsCpu, Key::RequestsMemory].into_iter().all(|key| within(get(sum, key), get(node.allocatable, key)))
+        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
+            .into_iter()
+            .all(|key| within(get(sum, key), get(node.allocatable, key)))
     };
-    let add = |sum: Amounts, tenant: &Tenant| sum.with(tenant.asks, u64::saturating_add);
+    let add = |sum: Amounts, tenant: &NodePod| sum.combine(tenant.requests, u64::saturating_add);
     // Nominated pods count if their priority is at least as high.
-    let counts = |tenant: &&Tenant| !tenant.is_coming || preempts_below.is_none_or(|own| tenant.priority >= own);
+    let counts = |tenant: &&NodePod| !tenant.is_nominated || preempts_below.is_none_or(|own| tenant.priority >= own);
     if fits(tenants.iter().filter(counts).fold(wants, add)) {
         return Some(Vec::new());
     }
-    let below = preempts_below.filter(|_| !node.spares)?;
-    let is_lower = |tenant: &Tenant| tenant.priority < below && !tenant.is_coming;
+    let below = preempts_below.filter(|_| !node.disables_preemption)?;
+    let is_lower = |tenant: &NodePod| tenant.priority < below && !tenant.is_nominated;
     let (lower, stay): (Vec<_>, Vec<_>) = tenants.iter().cloned().partition(is_lower);
     let mut sum = stay.iter().filter(counts).fold(wants, add);
     if !fits(sum) {
@@ -152,7 +156,7 @@ fn make_room(
     // Like the scheduler: remove all lower-priority pods, then add back those that fit.
     *tenants = stay;
     let (mut back, mut gone) = (Vec::new(), Vec::new());
-    for tenant in in_order(node, lower) {
+    for tenant in reprieve_order(node, lower) {
         if fits(add(sum, &tenant)) {
             sum = add(sum, &tenant);
             back.push(tenant);
@@ -161,7 +165,7 @@ fn make_room(
         }
     }
     // The scheduler's order is undefined for such ties.
-    let is_like = |one: &Tenant, other: &Tenant| (one.priority, one.since) == (other.priority, other.since);
+    let is_like = |one: &NodePod, other: &NodePod| (one.priority, one.started_at) == (other.priority, other.started_at);
     let named = gone.into_iter().map(|tenant| {
         let is_open = back.iter().any(|other| is_like(other, &tenant) && other.budgets == tenant.budgets);
         if is_open { format!("{} (or another pod of the same age)", tenant.name).into() } else { tenant.name }
@@ -172,8 +176,8 @@ fn make_room(
 }
 
 /// The order of reprieve: pods whose PodDisruptionBudget would be violated first, each group by priority and then age.
-fn in_order(node: &NodeRoom, mut tenants: Vec<Tenant>) -> Vec<Tenant> {
-    tenants.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.since.cmp(&b.since)));
+fn reprieve_order(node: &NodeCapacity, mut tenants: Vec<NodePod>) -> Vec<NodePod> {
+    tenants.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.started_at.cmp(&b.started_at)));
     let mut left = node.budgets.clone();
     let (mut first, rest): (Vec<_>, Vec<_>) = tenants.into_iter().partition(|tenant| {
         let mut is_guarded = false;
@@ -193,27 +197,27 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::journal::{Append, Entry, Folded, Record, SCHEMA, TakenPod};
+    use crate::core::journal::{Append, CompactedHistory, Entry, Record, SCHEMA, SelectedPod};
     use crate::core::plan::plan;
     use crate::core::pod::PodUid;
     use crate::core::policy::Policy;
     use crate::core::testing::{self, block};
 
-    fn tenant(name: &str, priority: i32, asks: &str, age: i64) -> Tenant {
-        let since = Some(jiff::Timestamp::from_second(1000 - age).unwrap());
-        Tenant {
+    fn tenant(name: &str, priority: i32, asks: &str, age: i64) -> NodePod {
+        let started_at = Some(jiff::Timestamp::from_second(1000 - age).unwrap());
+        NodePod {
             uid: PodUid::new(name),
             name: format!("pay/{name}").into(),
             priority,
-            asks: block(asks).requests,
-            since,
+            requests: block(asks).requests,
+            started_at,
             budgets: Vec::new(),
-            is_coming: false,
+            is_nominated: false,
         }
     }
 
     /// `high-0` and `high-1` grow from 150m to `cpu` on a node with 2 CPU.
-    fn judged(cpu: &str, priority: Option<i32>, others: &[Tenant], change: impl Fn(&mut NodeRoom)) -> Preemption {
+    fn judged(cpu: &str, priority: Option<i32>, others: &[NodePod], change: impl Fn(&mut NodeCapacity)) -> Preemption {
         let pods = ["high-0", "high-1"].map(|name| PodView {
             uid: PodUid::new(name),
             preempts_below: priority,
@@ -224,9 +228,15 @@ mod tests {
         let own = ["high-0", "high-1"].map(|name| tenant(name, priority.unwrap_or(0), "requests.cpu=150m", 0));
         let tenants = own.into_iter().chain(others.iter().cloned()).collect();
         let allocatable = block("requests.cpu=2,requests.memory=1Gi").requests;
-        let mut node = NodeRoom { name: "n1".into(), allocatable, tenants, sees_all: true, ..NodeRoom::default() };
+        let mut node = NodeCapacity {
+            name: "n1".into(),
+            allocatable,
+            pods: tenants,
+            has_all_pods: true,
+            ..NodeCapacity::default()
+        };
         change(&mut node);
-        judge(&plan.changes(), &[node])
+        predict_preemption(&plan.changes(), &[node])
     }
 
     #[rstest]
@@ -242,8 +252,8 @@ mod tests {
         let others = others.iter().zip(["low-0", "low-1"]).zip([9, 1]);
         let others = others.map(|((priority, name), age)| tenant(name, *priority, "requests.cpu=700m", age));
         let mut left = match judged(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
-            Preemption::Nobody => Vec::new(),
-            Preemption::Leave(names) => names,
+            Preemption::NoVictims => Vec::new(),
+            Preemption::Victims(names) => names,
             Preemption::Unknown(pods) => panic!("{pods} pods are on nodes that are known"),
         };
         left.sort();
@@ -251,17 +261,17 @@ mod tests {
     }
 
     #[rstest]
-    #[case::the_usual_priority(Some(0), Preemption::Nobody)]
+    #[case::the_usual_priority(Some(0), Preemption::NoVictims)]
     #[case::a_raised_one(Some(10), Preemption::Unknown(2))]
-    #[case::preemption_policy_never(None, Preemption::Nobody)]
+    #[case::preemption_policy_never(None, Preemption::NoVictims)]
     fn unreadable_nodes(#[case] priority: Option<i32>, #[case] want: Preemption) {
-        assert_eq!(judged("600m", priority, &[], |node| node.sees_all = false), want);
+        assert_eq!(judged("600m", priority, &[], |node| node.has_all_pods = false), want);
     }
 
     #[test]
     fn a_node_can_disable_preemption() {
         let others = [tenant("low", 0, "requests.cpu=1400m", 0)];
-        assert_eq!(judged("600m", Some(10), &others, |node| node.spares = true), Preemption::Nobody);
+        assert_eq!(judged("600m", Some(10), &others, |node| node.disables_preemption = true), Preemption::NoVictims);
     }
 
     /// Two pods of equal priority. The younger one has a PodDisruptionBudget.
@@ -272,7 +282,7 @@ mod tests {
         let mut others = [("low-0", 9), ("low-1", 1)].map(|(name, age)| tenant(name, 0, "requests.cpu=700m", age));
         others[1].budgets = vec![0];
         let left = judged("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
-        assert_eq!(left, Preemption::Leave(vec![want.into()]));
+        assert_eq!(left, Preemption::Victims(vec![want.into()]));
     }
 
     #[test]
@@ -280,7 +290,7 @@ mod tests {
         let others = ["low-0", "low-1"].map(|name| tenant(name, 0, "requests.cpu=700m", 0));
         assert_eq!(
             judged("600m", Some(10), &others, |_| {}),
-            Preemption::Leave(vec!["pay/low-1 (or another pod of the same age)".into()])
+            Preemption::Victims(vec!["pay/low-1 (or another pod of the same age)".into()])
         );
     }
 
@@ -289,10 +299,10 @@ mod tests {
     #[case::as_important(10, "pay/low")]
     #[case::less_important(9, "")]
     fn nominated_pods_count(#[case] priority: i32, #[case] want: &str) {
-        let coming = Tenant { is_coming: true, ..tenant("next", priority, "requests.cpu=700m", 0) };
+        let coming = NodePod { is_nominated: true, ..tenant("next", priority, "requests.cpu=700m", 0) };
         let others = [tenant("low", 0, "requests.cpu=700m", 0), coming];
         let left = judged("600m", Some(10), &others, |_| {});
-        assert_eq!(left, if want.is_empty() { Preemption::Nobody } else { Preemption::Leave(vec![want.into()]) });
+        assert_eq!(left, if want.is_empty() { Preemption::NoVictims } else { Preemption::Victims(vec![want.into()]) });
     }
 
     #[test]
@@ -301,16 +311,16 @@ mod tests {
             preempts_below: Some(10),
             ..testing::pod(&[("app", "requests.cpu=50m"), ("log", "requests.cpu=5m")])
         };
-        let blocks = vec![testing::containers(&[("app", "requests.cpu=400m")])];
+        let baselines = vec![testing::containers(&[("app", "requests.cpu=400m")])];
         let restarts = std::collections::BTreeMap::new();
-        let taken = TakenPod { uid: pod.uid.clone(), name: pod.name.clone(), baseline: 0, restarts };
+        let taken = SelectedPod { uid: pod.uid.clone(), name: pod.name.clone(), baseline: 0, restarts };
         let started = Entry::RunStarted(Box::new(testing::run_started()));
-        let entries = vec![started, Entry::Taken { step: 0, wanted: 1, blocks, pods: vec![taken] }];
+        let entries = vec![started, Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![taken] }];
         let append = Append { schema: SCHEMA, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
-        let run = Record::fold(Folded::default(), [append]).unwrap().run.unwrap();
+        let run = Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap();
         let stranger = PodView { uid: PodUid::new("other"), ..pod.clone() };
-        let changes = back(&run, &[pod, stranger], &Resources::default());
-        let sums = changes.iter().map(|change| (change.counts.before, change.counts.after)).collect::<Vec<_>>();
+        let changes = rollback_changes(&run, &[pod, stranger], &Resources::default());
+        let sums = changes.iter().map(|change| (change.effective.before, change.effective.after)).collect::<Vec<_>>();
         assert_eq!(sums, [(block("requests.cpu=55m"), block("requests.cpu=405m"))]);
         assert!(may_preempt(&changes[0]));
     }

@@ -3,7 +3,7 @@
 //! Rules: `pkg/apis/core/v1/helper/qos` (`ComputePodQOS`) over all containers, init containers and sidecars included.
 
 use super::pod::QosClass;
-use super::resources::{Key, Resources};
+use super::resources::{ResourceKey, Resources};
 
 /// The class of a pod with these containers, of all roles. A missing request defaults to the limit, and zero counts as
 /// unset.
@@ -12,7 +12,7 @@ pub fn qos_class<'a>(containers: impl IntoIterator<Item = &'a Resources>) -> Qos
     let mut guaranteed = true;
     for block in containers {
         let block = block.with_implied_requests();
-        for (request, limit) in Key::PAIRS {
+        for (request, limit) in ResourceKey::PAIRS {
             let (request, limit) = (positive(&block, request), positive(&block, limit));
             any |= request.is_some() || limit.is_some();
             guaranteed &= limit.is_some() && request == limit;
@@ -25,7 +25,7 @@ pub fn qos_class<'a>(containers: impl IntoIterator<Item = &'a Resources>) -> Qos
     }
 }
 
-fn positive(block: &Resources, key: Key) -> Option<u64> {
+fn positive(block: &Resources, key: ResourceKey) -> Option<u64> {
     block.get(key).filter(|value| *value > 0)
 }
 

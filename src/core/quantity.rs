@@ -64,7 +64,7 @@ impl Bytes {
 
 impl Bytes {
     /// Parses a quantity from a cluster object, rounding down. The flag is set if a fraction of a byte was dropped.
-    pub fn parse_whole(text: &str) -> Result<(Self, bool), QuantityError> {
+    pub fn parse_floor(text: &str) -> Result<(Self, bool), QuantityError> {
         let up = Self::parse(text)?;
         let decimal = Decimal::parse(text)?;
         let divisor = 10_u128.checked_pow((-decimal.ten).max(0).unsigned_abs());
@@ -106,13 +106,13 @@ impl fmt::Display for Bytes {
 }
 
 /// Numbers with more digits are rounded for display.
-const READABLE: usize = 4;
+const MAX_DISPLAY_DIGITS: usize = 4;
 
 impl Millicores {
     /// Rounded for display: from ten cores up, as cores with two decimals.
     pub fn rounded(self) -> String {
         let exact = self.to_string();
-        if exact.trim_end_matches('m').len() <= READABLE || !exact.ends_with('m') {
+        if exact.trim_end_matches('m').len() <= MAX_DISPLAY_DIGITS || !exact.ends_with('m') {
             exact
         } else {
             decimal(self.0, 1000, 2)
@@ -124,7 +124,7 @@ impl Bytes {
     /// Rounded for display: `194Mi` for 203699302.
     pub fn rounded(self) -> String {
         let exact = self.to_string();
-        if exact.bytes().filter(u8::is_ascii_digit).count() <= READABLE {
+        if exact.bytes().filter(u8::is_ascii_digit).count() <= MAX_DISPLAY_DIGITS {
             return exact;
         }
         let fits = |(size, _): &&(u64, &str)| self.0 >= *size;
@@ -337,7 +337,7 @@ mod tests {
     #[case("1.5Gi", 1_610_612_736, false)]
     #[case("0", 0, false)]
     fn a_fraction_of_a_byte_is_left_off(#[case] text: &str, #[case] bytes: u64, #[case] has_fraction: bool) {
-        assert_eq!(Bytes::parse_whole(text), Ok((Bytes::new(bytes), has_fraction)));
+        assert_eq!(Bytes::parse_floor(text), Ok((Bytes::new(bytes), has_fraction)));
     }
 
     #[rstest]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::resources::{ContainerResources, Key, Resources};
+use super::resources::{ContainerResources, ResourceKey, Resources};
 use super::workload::WorkloadRef;
 
 /// A validated recommendation. Only the keys that it sets are changed.
@@ -24,9 +24,15 @@ pub enum RecommendationError {
     #[error(
         "container {container:?}: no request or limit is set; set at least one of requests.cpu, requests.memory, limits.cpu, limits.memory"
     )]
-    Nothing { container: String },
+    NoValues { container: String },
     #[error("container {container:?}: {request} {request_value} is above {limit} {limit_value}")]
-    RequestAboveLimit { container: String, request: Key, request_value: String, limit: Key, limit_value: String },
+    RequestAboveLimit {
+        container: String,
+        request: ResourceKey,
+        request_value: String,
+        limit: ResourceKey,
+        limit_value: String,
+    },
     #[error(
         "{what} {name:?} is not a valid name: lower-case letters, digits, '-' and '.' only, at most {max} characters"
     )]
@@ -61,9 +67,11 @@ impl Recommendation {
 
 fn check_container(name: &str, resources: &Resources) -> Result<(), RecommendationError> {
     if resources.is_empty() {
-        return Err(RecommendationError::Nothing { container: name.to_owned() });
+        return Err(RecommendationError::NoValues { container: name.to_owned() });
     }
-    for (request, limit) in [(Key::RequestsCpu, Key::LimitsCpu), (Key::RequestsMemory, Key::LimitsMemory)] {
+    for (request, limit) in
+        [(ResourceKey::RequestsCpu, ResourceKey::LimitsCpu), (ResourceKey::RequestsMemory, ResourceKey::LimitsMemory)]
+    {
         if let (Some(low), Some(high)) = (resources.get(request), resources.get(limit))
             && low > high
         {
@@ -80,7 +88,7 @@ fn check_container(name: &str, resources: &Resources) -> Result<(), Recommendati
 }
 
 /// Whether this is a valid object name. Anything else must not reach a request path.
-pub fn is_name(name: &str, max: usize) -> bool {
+pub fn is_valid_name(name: &str, max: usize) -> bool {
     let edge = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     !name.is_empty()
         && name.len() <= max
@@ -91,7 +99,7 @@ pub fn is_name(name: &str, max: usize) -> bool {
 
 /// Checks for a DNS-1123 subdomain. Container names also forbid dots, which is left to the API server.
 fn check_name(what: &'static str, name: &str, max: usize) -> Result<(), RecommendationError> {
-    if is_name(name, max) {
+    if is_valid_name(name, max) {
         Ok(())
     } else {
         Err(RecommendationError::BadName { what, name: name.chars().take(80).collect(), max })

@@ -6,13 +6,13 @@ use serde::Serialize;
 
 use super::pod::QosClass;
 use super::resize::POD_LIMIT_ADVICE;
-use super::resources::{ContainerResources, Key};
-use super::scaler::{Moved, Scaler, Share};
+use super::resources::{ContainerResources, ResourceKey};
+use super::scaler::{Hpa, TargetShift, UtilizationTarget};
 
 /// Why a run may not resize a pod. This is a result, not an error.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "camelCase", tag = "code")]
-pub enum Refusal {
+pub enum IneligibleReason {
     NotRunning {
         phase: &'static str,
     },
@@ -42,7 +42,8 @@ pub enum Refusal {
         state: String,
     },
     /// A startup CPU boost is active, so the container's regular values are not set yet.
-    Boosted {
+    #[serde(rename = "boosted")]
+    StartupBoost {
         container: String,
     },
     QosWouldChange {
@@ -51,17 +52,18 @@ pub enum Refusal {
     },
     RequestAboveLimit {
         container: String,
-        request: Key,
+        request: ResourceKey,
         request_value: u64,
-        limit: Key,
+        limit: ResourceKey,
         limit_value: u64,
     },
     /// One container, or their sum, would exceed the pod-level resources (`spec.resources`).
-    PodHoldsLess {
+    #[serde(rename = "pod-holds-less")]
+    ExceedsPodLevel {
         container: Option<String>,
-        key: Key,
+        key: ResourceKey,
         wanted: u64,
-        own_key: Key,
+        own_key: ResourceKey,
         own: u64,
     },
     /// Kubernetes 1.33 without `resizePolicy: RestartContainer` for memory.
@@ -83,7 +85,7 @@ pub enum Refusal {
     /// Computed from the node. `NodeCapacity` is the API server's verdict.
     NodeAllocatable {
         node: String,
-        key: Key,
+        key: ResourceKey,
         requested: u64,
         allocatable: u64,
     },
@@ -98,7 +100,7 @@ pub enum Refusal {
     /// A limit of 0 means no limit, and the kubelet keeps the existing one.
     LimitRemoved {
         container: String,
-        key: Key,
+        key: ResourceKey,
     },
     /// A VerticalPodAutoscaler would revert the resize.
     ManagedByVpa {
@@ -106,7 +108,8 @@ pub enum Refusal {
         mode: String,
     },
     /// Another active run has selected this pod.
-    TouchedByOtherRun {
+    #[serde(rename = "touched-by-other-run")]
+    SelectedByOtherRun {
         run: String,
     },
     /// This and the following variants come from the server-side dry run and hold its message.
@@ -119,19 +122,21 @@ pub enum Refusal {
     NodeCapacity {
         words: String,
     },
-    ServerRefuses {
+    #[serde(rename = "server-refuses")]
+    ServerRejected {
         words: String,
     },
     /// Admission accepted the resize but mutated the values.
-    Altered {
+    #[serde(rename = "altered")]
+    Mutated {
         words: String,
     },
 }
 
-impl Refusal {
+impl IneligibleReason {
     /// Identifies the admission plugin from its message, because quota and `LimitRange` errors have no structured
     /// cause.
-    pub fn of_admission(words: &str) -> Self {
+    pub fn from_admission_message(words: &str) -> Self {
         const QUOTA: [&str; 2] = ["exceeded quota", "failed quota"];
         const RANGE: [&str; 5] = [
             "maximum cpu usage per",
@@ -147,7 +152,7 @@ impl Refusal {
         } else if says(&RANGE) {
             Self::LimitRange { words }
         } else {
-            Self::ServerRefuses { words }
+            Self::ServerRejected { words }
         }
     }
 
@@ -170,10 +175,10 @@ impl Refusal {
             Self::ContainerMissing { .. } => "container-missing",
             Self::InitContainer { .. } => "init-container",
             Self::ContainerNotRunning { .. } => "container-not-running",
-            Self::Boosted { .. } => "boosted",
+            Self::StartupBoost { .. } => "boosted",
             Self::QosWouldChange { .. } => "qos-would-change",
             Self::RequestAboveLimit { .. } => "request-above-limit",
-            Self::PodHoldsLess { .. } => "pod-holds-less",
+            Self::ExceedsPodLevel { .. } => "pod-holds-less",
             Self::MemoryLimitDecrease { .. } => "memory-limit-decrease",
             Self::MemoryLimitAdded { .. } => "memory-limit-added",
             Self::MemoryInUse { .. } => "memory-in-use",
@@ -182,19 +187,19 @@ impl Refusal {
             Self::FractionOfByte { .. } => "fraction-of-byte",
             Self::LimitRemoved { .. } => "limit-removed",
             Self::ManagedByVpa { .. } => "managed-by-vpa",
-            Self::TouchedByOtherRun { .. } => "touched-by-other-run",
+            Self::SelectedByOtherRun { .. } => "touched-by-other-run",
             Self::LimitRange { .. } => "limit-range",
             Self::ResourceQuota { .. } => "resource-quota",
             Self::NodeCapacity { .. } => "node-capacity",
-            Self::ServerRefuses { .. } => "server-refuses",
-            Self::Altered { .. } => "altered",
+            Self::ServerRejected { .. } => "server-refuses",
+            Self::Mutated { .. } => "altered",
         }
     }
 }
 
 const TEMPLATE_UNKNOWN: &str = "may belong to an older template (--only-current): finding the current one requires permission to list controllerrevisions.apps";
 
-impl fmt::Display for Refusal {
+impl fmt::Display for IneligibleReason {
     /// A lower-case fragment that follows `pod web-0: `.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -205,7 +210,7 @@ impl fmt::Display for Refusal {
             Self::TemplateUnknown => f.write_str(TEMPLATE_UNKNOWN),
             Self::MirrorPod => f.write_str("is a static pod: its node's manifest decides its resources"),
             Self::Windows => f.write_str("runs Windows, where in-place resize does not exist"),
-            Self::PodLevelResources => f.write_str(WHOLE_POD),
+            Self::PodLevelResources => f.write_str(POD_LEVEL_UNSUPPORTED),
             Self::ContainerMissing { container, nearest: None, known } => {
                 write!(f, "has no container {container:?}; it has {}", known.join(", "))
             }
@@ -218,61 +223,64 @@ impl fmt::Display for Refusal {
             Self::ContainerNotRunning { container, state } => {
                 write!(f, "container {container:?} is not running ({state})")
             }
-            Self::Boosted { container } => {
+            Self::StartupBoost { container } => {
                 write!(f, "container {container:?} has a startup CPU boost: wait until it is removed")
             }
             Self::QosWouldChange { from, to } => write_qos(f, from, to),
             Self::RequestAboveLimit { container, request, request_value, limit, limit_value } => {
-                let (value, most) = request.show_both(*request_value, *limit_value);
-                write!(f, "container {container:?} would have {request} {value} above {limit} {most}: {NAME_BOTH}")
+                let (value, most) = request.display_pair(*request_value, *limit_value);
+                write!(f, "container {container:?} would have {request} {value} above {limit} {most}: {CHANGE_BOTH}")
             }
-            Self::PodHoldsLess { container, key, wanted, own_key, own } => {
-                write_held(f, container.as_deref(), (*key, *wanted), (*own_key, *own))
+            Self::ExceedsPodLevel { container, key, wanted, own_key, own } => {
+                write_exceeds_pod_level(f, container.as_deref(), (*key, *wanted), (*own_key, *own))
             }
-            Self::TouchedByOtherRun { run } => write!(f, "is held by run {run}, which is not finished"),
-            Self::ManagedByVpa { name, mode } => write!(f, "VerticalPodAutoscaler {name:?} in mode {mode} {SETS_THEM}"),
+            Self::SelectedByOtherRun { run } => write!(f, "is held by run {run}, which is not finished"),
+            Self::ManagedByVpa { name, mode } => {
+                write!(f, "VerticalPodAutoscaler {name:?} in mode {mode} {VPA_ADVICE}")
+            }
             Self::MemoryLimitDecrease { container, from, to } => {
-                let (from, to) = Key::LimitsMemory.show_both(*from, *to);
+                let (from, to) = ResourceKey::LimitsMemory.display_pair(*from, *to);
                 write!(f, "container {container:?}: {NOT_ON_133} lower limits.memory ({from} to {to}) {BY_RESTART}")
             }
             Self::MemoryLimitAdded { container } => {
                 write!(f, "container {container:?}: {NOT_ON_133} add limits.memory {BY_RESTART}")
             }
             Self::MemoryInUse { container, limit, in_use } => {
-                let (limit, in_use) = Key::LimitsMemory.show_both(*limit, *in_use);
+                let (limit, in_use) = ResourceKey::LimitsMemory.display_pair(*limit, *in_use);
                 write!(f, "container {container:?} uses {in_use} of memory now, more than the new limit {limit}")
             }
             Self::NodeAllocatable { node, key, requested, allocatable } => {
-                let (requested, allocatable) = key.show_both(*requested, *allocatable);
+                let (requested, allocatable) = key.display_pair(*requested, *allocatable);
                 write!(f, "would need {key} {requested} on node {node}, which has {allocatable} allocatable")
             }
             Self::StaticCpuManager { node } => write!(f, "is Guaranteed on node {node} {STATIC_CPU}"),
-            Self::FractionOfByte { whole } => write_whole(f, whole),
+            Self::FractionOfByte { whole } => write_fractional_bytes(f, whole),
             Self::LimitRemoved { container, key } => write!(f, "container {container:?}: {key}=0 {NO_LIMIT}"),
-            Self::Altered { words } => f.write_str(words),
+            Self::Mutated { words } => f.write_str(words),
             Self::LimitRange { words } => write!(f, "a LimitRange forbids it: {words}"),
             Self::ResourceQuota { words } => write!(f, "a ResourceQuota forbids it: {words}"),
             Self::NodeCapacity { words } => write!(f, "it does not fit its node: {words}"),
-            Self::ServerRefuses { words } => write!(f, "the API server refuses the resize: {words}"),
+            Self::ServerRejected { words } => write!(f, "the API server refuses the resize: {words}"),
         }
     }
 }
 
 const STATIC_CPU: &str = "with the static CPU manager, which does not resize exclusive CPUs";
-const WHOLE_POD: &str = "has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36 or newer";
-const SETS_THEM: &str = "sets its resources; set its updateMode to Off or Initial first";
-const NAME_BOTH: &str = "change both together";
+const POD_LEVEL_UNSUPPORTED: &str =
+    "has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36 or newer";
+const VPA_ADVICE: &str = "sets its resources; set its updateMode to Off or Initial first";
+const CHANGE_BOTH: &str = "change both together";
 const NO_LIMIT: &str = "means no limit, but a limit cannot be removed from a running pod";
 const NOT_ON_133: &str = "Kubernetes 1.33 cannot";
 const BY_RESTART: &str = "without resizePolicy RestartContainer";
 
-fn write_held(
+fn write_exceeds_pod_level(
     f: &mut fmt::Formatter<'_>,
     container: Option<&str>,
-    (key, wanted): (Key, u64),
-    (own_key, own): (Key, u64),
+    (key, wanted): (ResourceKey, u64),
+    (own_key, own): (ResourceKey, u64),
 ) -> fmt::Result {
-    let (wanted, own) = key.show_both(wanted, own);
+    let (wanted, own) = key.display_pair(wanted, own);
     match container {
         Some(container) => write!(f, "container {container:?} would have {key} {wanted}, ")?,
         None => write!(f, "would need {key} {wanted} for all of its containers, ")?,
@@ -280,7 +288,7 @@ fn write_held(
     write!(f, "but the pod-level value is {own_key} {own}: lower it, or raise spec.resources.{own_key} in its template")
 }
 
-fn write_whole(f: &mut fmt::Formatter<'_>, whole: &ContainerResources) -> fmt::Result {
+fn write_fractional_bytes(f: &mut fmt::Formatter<'_>, whole: &ContainerResources) -> fmt::Result {
     let whole = whole.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" and ");
     write!(f, "has fractional bytes of memory, so no resize can complete: also set {whole}")
 }
@@ -307,36 +315,38 @@ pub const fn name_of_qos(class: QosClass) -> &'static str {
 /// A warning that `plan` shows for an eligible pod.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "camelCase", tag = "code")]
-pub enum Concern {
+pub enum PodWarning {
     /// A HorizontalPodAutoscaler scales on the utilization of a changed request. `by` is the object that configures it.
     Hpa {
         name: String,
-        key: Key,
+        key: ResourceKey,
         by: String,
         #[serde(skip_serializing_if = "Option::is_none")]
         container: Option<String>,
         #[serde(flatten)]
-        moved: Moved,
+        moved: TargetShift,
     },
     /// A VerticalPodAutoscaler in mode Initial overrides the values in new pods.
     VpaInitial { name: String },
     /// It belongs to an older template and will be replaced.
     OlderTemplate,
     /// The API server defaults this request from the new limit.
-    ServerAddsRequest { container: String, key: Key, value: u64 },
+    ServerAddsRequest { container: String, key: ResourceKey, value: u64 },
     /// Another resize is pending.
     ResizePending { reason: String },
     /// The scheduler counts the pod-level request, which exceeds the containers' sum.
-    PodCounts { key: Key, value: u64 },
+    #[serde(rename = "pod-counts")]
+    PodLevelRequest { key: ResourceKey, value: u64 },
     /// The scheduler counts an init container's request, so the decrease frees less capacity or none.
-    InitContainerCounts { key: Key, value: u64, gives_back: bool },
+    #[serde(rename = "init-container-counts")]
+    InitContainerRequest { key: ResourceKey, value: u64, gives_back: bool },
     /// The pod is not ready, and is eligible because the change raises the memory limit of its OOM-killed container.
     OomCrashLoop { container: String, may_need_replacement: bool },
 }
 
-impl Concern {
-    pub fn hpa(scaler: &Scaler, share: &Share, moved: Moved) -> Self {
-        let Share { key, container, .. } = share.clone();
+impl PodWarning {
+    pub fn hpa(scaler: &Hpa, share: &UtilizationTarget, moved: TargetShift) -> Self {
+        let UtilizationTarget { key, container, .. } = share.clone();
         Self::Hpa { name: scaler.name.clone(), key, by: scaler.to_string(), container, moved }
     }
 
@@ -348,19 +358,19 @@ impl Concern {
             Self::OlderTemplate => "older-template",
             Self::ServerAddsRequest { .. } => "server-adds-request",
             Self::ResizePending { .. } => "resize-pending",
-            Self::PodCounts { .. } => "pod-counts",
-            Self::InitContainerCounts { .. } => "init-container-counts",
+            Self::PodLevelRequest { .. } => "pod-counts",
+            Self::InitContainerRequest { .. } => "init-container-counts",
             Self::OomCrashLoop { .. } => "oom-crash-loop",
         }
     }
 }
 
-impl fmt::Display for Concern {
+impl fmt::Display for PodWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Hpa { by, key, container, moved, .. } => {
                 let of = container.as_ref().map(|name| format!(" of container {name:?}")).unwrap_or_default();
-                let (before, after) = key.show_both(moved.before, moved.after);
+                let (before, after) = key.display_pair(moved.before, moved.after);
                 write!(
                     f,
                     "{by} targets {}% of {key}{of}: {before} per pod now, {after} after the resize; {moved}",
@@ -374,18 +384,18 @@ impl fmt::Display for Concern {
             Self::ServerAddsRequest { container, key, value } => write!(
                 f,
                 "container {container:?} has no {key}: with the new limit the API server adds {key}={}",
-                key.show(*value)
+                key.display(*value)
             ),
-            Self::InitContainerCounts { key, value, gives_back } => write!(
+            Self::InitContainerRequest { key, value, gives_back } => write!(
                 f,
                 "the scheduler still counts {key}={} for its init containers, so the decrease frees {}",
-                key.show(*value),
+                key.display(*value),
                 if *gives_back { "less capacity than expected" } else { "no capacity" }
             ),
-            Self::PodCounts { key, value } => write!(
+            Self::PodLevelRequest { key, value } => write!(
                 f,
                 "the scheduler still counts the pod-level {key}={} (spec.resources), so the decrease frees no capacity",
-                key.show(*value)
+                key.display(*value)
             ),
             Self::OomCrashLoop { container, may_need_replacement } => {
                 let outlook = if *may_need_replacement {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, ResizeCondition};
 use super::quantity::{Bytes, Millicores};
-use super::resources::{ContainerResources, Key, Resources};
+use super::resources::{ContainerResources, ResourceKey, Resources};
 
 /// The progress of a pod's resize.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,7 +23,7 @@ pub enum ResizeState {
     /// The kubelet failed to apply it and keeps retrying.
     Failed(Box<str>),
     Applied,
-    /// Allocated, with no condition, but the actual values differ. Transient unless it lasts for [`SETTLED`].
+    /// Allocated, with no condition, but the actual values differ. Transient unless it lasts for [`DIVERGENCE_GRACE`].
     Unsettled(String),
     /// Another client changed the spec.
     Foreign(String),
@@ -32,10 +32,10 @@ pub enum ResizeState {
 
 /// How long allocated and actual values may differ without a condition. A stale status is corrected within one kubelet
 /// sync (10 s).
-pub const SETTLED: Duration = Duration::from_secs(30);
+pub const DIVERGENCE_GRACE: Duration = Duration::from_secs(30);
 
 pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
-    if let Some(why) = gone(view) {
+    if let Some(why) = gone_reason(view) {
         return ResizeState::Gone(why);
     }
     if let Some(difference) = spec_difference(view, want) {
@@ -61,12 +61,12 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
             ResizeState::InProgress
         };
     }
-    settle(view, want)
+    classify_by_values(view, want)
 }
 
 /// Whether the pod runs with these values, ignoring other pending spec changes.
-pub fn has(view: &PodView, want: &ContainerResources) -> bool {
-    settle(view, want) == ResizeState::Applied
+pub fn runs_with(view: &PodView, want: &ContainerResources) -> bool {
+    classify_by_values(view, want) == ResizeState::Applied
 }
 
 /// Whether the kubelet reports these values with no resize outstanding. A stopped container gets them at its next start.
@@ -74,7 +74,7 @@ pub fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
     let reports = |(name, block): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
         container.is_some_and(|container| {
-            is_granted(container, block) && actual_difference(name, container, block).is_none()
+            is_allocated(container, block) && actual_difference(name, container, block).is_none()
         })
     };
     classify(view, &ContainerResources::new()) == ResizeState::Applied && want.iter().all(reports)
@@ -82,8 +82,8 @@ pub fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
 
 /// Whether `to` raises a memory limit that `from` has.
 pub fn raises_memory_limit(from: &Resources, to: &Resources) -> bool {
-    let from = from.without_empty_limits().get(Key::LimitsMemory);
-    from.is_some() && to.get(Key::LimitsMemory) > from
+    let from = from.without_empty_limits().get(ResourceKey::LimitsMemory);
+    from.is_some() && to.get(ResourceKey::LimitsMemory) > from
 }
 
 /// The oldest minor version whose kubelet is known to resize the pod-level cgroup for a stopped container.
@@ -101,25 +101,25 @@ pub fn may_keep_pod_memory_limit(view: &PodView, server_minor: u32) -> bool {
 }
 
 /// Whether the kubelet has accepted the whole spec and reports no error.
-pub fn is_taken_up(view: &PodView) -> bool {
+pub fn is_accepted(view: &PodView) -> bool {
     let state = classify(view, &ContainerResources::new());
     matches!(state, ResizeState::InProgress | ResizeState::Unsettled(_) | ResizeState::Applied)
 }
 
 /// The container's applied resources: the spec, overridden wherever status shows a different value.
-pub fn given(container: &ContainerView) -> Resources {
+pub fn applied_resources(container: &ContainerView) -> Resources {
     let mut given = container.desired;
     for (key, wanted) in container.desired.present() {
         let granted = match key {
-            Key::RequestsCpu => container.allocated.and_then(|amounts| amounts.cpu).map(Millicores::get),
-            Key::RequestsMemory => container.allocated.and_then(|amounts| amounts.memory).map(Bytes::get),
-            Key::LimitsCpu | Key::LimitsMemory => None,
+            ResourceKey::RequestsCpu => container.allocated.and_then(|amounts| amounts.cpu).map(Millicores::get),
+            ResourceKey::RequestsMemory => container.allocated.and_then(|amounts| amounts.memory).map(Bytes::get),
+            ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => None,
         };
         let actual = container.actual.and_then(|actual| actual.get(key));
         // The kubelet rounds fractional bytes up.
         let is_it = |has: &u64| {
             let rounded = container.fractions.of(key) && Some(*has) == wanted.checked_add(1);
-            rounded || same(key, wanted, Some(*has))
+            rounded || equal_for_kernel(key, wanted, Some(*has))
         };
         let mut has = granted.into_iter().chain(actual);
         let first = has.clone().next();
@@ -131,7 +131,7 @@ pub fn given(container: &ContainerView) -> Resources {
 }
 
 /// Why the pod counts as gone, if it does.
-pub fn gone(view: &PodView) -> Option<&'static str> {
+pub fn gone_reason(view: &PodView) -> Option<&'static str> {
     match view.phase {
         PodPhase::Succeeded => Some("the pod has finished"),
         PodPhase::Failed => Some("the pod has failed"),
@@ -147,7 +147,7 @@ pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<Stri
         let Some(container) = view.containers.get(name.as_str()) else {
             return Some(format!("container {name} is not in the pod"));
         };
-        for key in Key::ALL {
+        for key in ResourceKey::ALL {
             let (is, wanted) = (container.desired.get(key), block.get(key));
             if is != wanted {
                 let show = |v: Option<u64>| v.map_or_else(|| "absent".to_owned(), |v| key.exact(v));
@@ -159,7 +159,7 @@ pub fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<Stri
 }
 
 /// Classifies by values alone, when no condition applies.
-fn settle(view: &PodView, want: &ContainerResources) -> ResizeState {
+fn classify_by_values(view: &PodView, want: &ContainerResources) -> ResizeState {
     let mut granted = true;
     let mut difference = None;
     for (name, block) in want {
@@ -168,7 +168,7 @@ fn settle(view: &PodView, want: &ContainerResources) -> ResizeState {
         if !matches!(container.state, ContainerState::Running { .. }) {
             return ResizeState::InProgress;
         }
-        granted &= is_granted(container, block);
+        granted &= is_allocated(container, block);
         difference = difference.or_else(|| actual_difference(name, container, block));
     }
     match difference {
@@ -179,16 +179,19 @@ fn settle(view: &PodView, want: &ContainerResources) -> ResizeState {
     }
 }
 
-fn is_granted(container: &ContainerView, want: &Resources) -> bool {
+fn is_allocated(container: &ContainerView, want: &Resources) -> bool {
     let Some(allocated) = container.allocated else { return true };
-    [(Key::RequestsCpu, allocated.cpu.map(Millicores::get)), (Key::RequestsMemory, allocated.memory.map(Bytes::get))]
-        .into_iter()
-        .all(|(key, granted)| want.get(key).is_none() || want.get(key) == granted)
+    [
+        (ResourceKey::RequestsCpu, allocated.cpu.map(Millicores::get)),
+        (ResourceKey::RequestsMemory, allocated.memory.map(Bytes::get)),
+    ]
+    .into_iter()
+    .all(|(key, granted)| want.get(key).is_none() || want.get(key) == granted)
 }
 
 fn actual_difference(name: &str, container: &ContainerView, want: &Resources) -> Option<String> {
     let Some(actual) = container.actual else { return Some(format!("container {name} reports no resources")) };
-    want.present().find(|(key, wanted)| !same(*key, *wanted, actual.get(*key))).map(|(key, wanted)| {
+    want.present().find(|(key, wanted)| !equal_for_kernel(*key, *wanted, actual.get(*key))).map(|(key, wanted)| {
         let is = actual.get(key).map_or_else(|| "absent".to_owned(), |v| key.exact(v));
         format!("container {name} {key} is {is}, granted {}", key.exact(wanted))
     })
@@ -196,12 +199,12 @@ fn actual_difference(name: &str, container: &ContainerView, want: &Resources) ->
 
 /// Equality, except below the kernel's minimums, which the kubelet reports instead: 2 shares (2m) for a CPU request,
 /// and 1 ms per 100 ms period (10m) for a CPU limit.
-fn same(key: Key, wanted: u64, actual: Option<u64>) -> bool {
+fn equal_for_kernel(key: ResourceKey, wanted: u64, actual: Option<u64>) -> bool {
     let Some(actual) = actual else { return false };
     let floor = match key {
-        Key::RequestsCpu => 2,
-        Key::LimitsCpu => 10,
-        Key::RequestsMemory | Key::LimitsMemory => 0,
+        ResourceKey::RequestsCpu => 2,
+        ResourceKey::LimitsCpu => 10,
+        ResourceKey::RequestsMemory | ResourceKey::LimitsMemory => 0,
     };
     wanted == actual || (wanted <= floor && actual <= floor)
 }
@@ -281,7 +284,7 @@ mod tests {
         container.allocated = Some(Amounts { cpu: Some(Millicores::new(50)), memory: None });
         // 10m is how the kubelet reports a limit of 5m.
         container.actual = Some(block("requests.cpu=50m,limits.cpu=10m,limits.memory=2Gi"));
-        assert_eq!(given(container), block("requests.cpu=50m,limits.cpu=5m,limits.memory=2Gi"));
+        assert_eq!(applied_resources(container), block("requests.cpu=50m,limits.cpu=5m,limits.memory=2Gi"));
     }
 
     #[test]
@@ -290,7 +293,7 @@ mod tests {
         let container = view.containers.get_mut("app").unwrap();
         container.fractions.limits = true;
         container.actual = Some(block("limits.memory=67108865"));
-        assert_eq!(given(container), block("limits.memory=64Mi"));
+        assert_eq!(applied_resources(container), block("limits.memory=64Mi"));
     }
 
     #[test]
@@ -326,18 +329,18 @@ mod tests {
     }
 
     #[rstest]
-    #[case(Key::RequestsCpu, 1, Some(2), true)]
-    #[case(Key::RequestsCpu, 3, Some(2), false)]
-    #[case(Key::LimitsCpu, 5, Some(10), true)]
-    #[case(Key::LimitsCpu, 11, Some(10), false)]
-    #[case(Key::LimitsMemory, 1, Some(2), false)]
-    #[case(Key::RequestsCpu, 1, None, false)]
+    #[case(ResourceKey::RequestsCpu, 1, Some(2), true)]
+    #[case(ResourceKey::RequestsCpu, 3, Some(2), false)]
+    #[case(ResourceKey::LimitsCpu, 5, Some(10), true)]
+    #[case(ResourceKey::LimitsCpu, 11, Some(10), false)]
+    #[case(ResourceKey::LimitsMemory, 1, Some(2), false)]
+    #[case(ResourceKey::RequestsCpu, 1, None, false)]
     fn values_below_the_kernel_minimum_are_equal(
-        #[case] key: Key,
+        #[case] key: ResourceKey,
         #[case] wanted: u64,
         #[case] actual: Option<u64>,
         #[case] equal: bool,
     ) {
-        assert_eq!(same(key, wanted, actual), equal);
+        assert_eq!(equal_for_kernel(key, wanted, actual), equal);
     }
 }

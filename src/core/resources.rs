@@ -34,7 +34,7 @@ pub type ContainerResources = BTreeMap<String, Resources>;
 
 /// One of the four resizable values, named by its path in `resources`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum Key {
+pub enum ResourceKey {
     #[serde(rename = "requests.cpu")]
     RequestsCpu,
     #[serde(rename = "requests.memory")]
@@ -45,7 +45,7 @@ pub enum Key {
     LimitsMemory,
 }
 
-impl Key {
+impl ResourceKey {
     pub const ALL: [Self; 4] = [Self::RequestsCpu, Self::RequestsMemory, Self::LimitsCpu, Self::LimitsMemory];
 
     /// Each request with its limit.
@@ -76,18 +76,18 @@ impl Key {
     }
 
     /// The value rounded for display: `194.77` for `194769m`, `194Mi` for `203699302`.
-    pub fn show(self, value: u64) -> String {
+    pub fn display(self, value: u64) -> String {
         if self.is_cpu() { Millicores::new(value).rounded() } else { Bytes::new(value).rounded() }
     }
 
     /// Formats two values for comparison, exactly if rounding would make them appear equal.
-    pub fn show_both(self, one: u64, other: u64) -> (String, String) {
-        let shown = (self.show(one), self.show(other));
+    pub fn display_pair(self, one: u64, other: u64) -> (String, String) {
+        let shown = (self.display(one), self.display(other));
         if shown.0 == shown.1 && one != other { (self.exact(one), self.exact(other)) } else { shown }
     }
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for ResourceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.path())
     }
@@ -96,9 +96,9 @@ impl fmt::Display for Key {
 impl Amounts {
     /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
-    pub fn with(self, other: Self, both: impl Fn(u64, u64) -> u64) -> Self {
+    pub fn combine(self, other: Self, both: impl Fn(u64, u64) -> u64) -> Self {
         let requests = |amounts| Resources { requests: amounts, limits: Self::default() };
-        requests(self).with(&requests(other), both).requests
+        requests(self).combine(&requests(other), both).requests
     }
 
     pub const fn is_empty(&self) -> bool {
@@ -112,30 +112,30 @@ impl Resources {
     }
 
     /// The value of a key: millicores or bytes.
-    pub fn get(&self, key: Key) -> Option<u64> {
+    pub fn get(&self, key: ResourceKey) -> Option<u64> {
         match key {
-            Key::RequestsCpu => self.requests.cpu.map(Millicores::get),
-            Key::RequestsMemory => self.requests.memory.map(Bytes::get),
-            Key::LimitsCpu => self.limits.cpu.map(Millicores::get),
-            Key::LimitsMemory => self.limits.memory.map(Bytes::get),
+            ResourceKey::RequestsCpu => self.requests.cpu.map(Millicores::get),
+            ResourceKey::RequestsMemory => self.requests.memory.map(Bytes::get),
+            ResourceKey::LimitsCpu => self.limits.cpu.map(Millicores::get),
+            ResourceKey::LimitsMemory => self.limits.memory.map(Bytes::get),
         }
     }
 
     /// Sets or clears a key: millicores or bytes.
-    pub fn set(&mut self, key: Key, value: Option<u64>) {
+    pub fn set(&mut self, key: ResourceKey, value: Option<u64>) {
         match key {
-            Key::RequestsCpu => self.requests.cpu = value.map(Millicores::new),
-            Key::RequestsMemory => self.requests.memory = value.map(Bytes::new),
-            Key::LimitsCpu => self.limits.cpu = value.map(Millicores::new),
-            Key::LimitsMemory => self.limits.memory = value.map(Bytes::new),
+            ResourceKey::RequestsCpu => self.requests.cpu = value.map(Millicores::new),
+            ResourceKey::RequestsMemory => self.requests.memory = value.map(Bytes::new),
+            ResourceKey::LimitsCpu => self.limits.cpu = value.map(Millicores::new),
+            ResourceKey::LimitsMemory => self.limits.memory = value.map(Bytes::new),
         }
     }
 
     /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
-    pub fn with(&self, other: &Self, both: impl Fn(u64, u64) -> u64) -> Self {
+    pub fn combine(&self, other: &Self, both: impl Fn(u64, u64) -> u64) -> Self {
         let mut out = Self::default();
-        for key in Key::ALL {
+        for key in ResourceKey::ALL {
             out.set(
                 key,
                 match (self.get(key), other.get(key)) {
@@ -148,8 +148,8 @@ impl Resources {
     }
 
     /// The keys that are present, with their values.
-    pub fn present(&self) -> impl Iterator<Item = (Key, u64)> + '_ {
-        Key::ALL.into_iter().filter_map(|key| self.get(key).map(|value| (key, value)))
+    pub fn present(&self) -> impl Iterator<Item = (ResourceKey, u64)> + '_ {
+        ResourceKey::ALL.into_iter().filter_map(|key| self.get(key).map(|value| (key, value)))
     }
 
     /// These values, overridden by every key that `over` sets.
@@ -176,7 +176,7 @@ impl Resources {
     /// resize patch; observed on 1.37).
     pub fn with_implied_requests(&self) -> Self {
         let mut out = *self;
-        for (request, limit) in Key::PAIRS {
+        for (request, limit) in ResourceKey::PAIRS {
             if out.get(request).is_none() {
                 out.set(request, out.get(limit));
             }
@@ -185,8 +185,8 @@ impl Resources {
     }
 
     /// The first request that is above its limit, as the pair of keys.
-    pub fn request_above_limit(&self) -> Option<(Key, Key)> {
-        Key::PAIRS.into_iter().find(
+    pub fn request_above_limit(&self) -> Option<(ResourceKey, ResourceKey)> {
+        ResourceKey::PAIRS.into_iter().find(
             |&(request, limit)| matches!((self.get(request), self.get(limit)), (Some(low), Some(high)) if low > high),
         )
     }
@@ -194,7 +194,7 @@ impl Resources {
     /// Drops limits of 0, which mean unlimited.
     #[must_use]
     pub fn without_empty_limits(mut self) -> Self {
-        for key in [Key::LimitsCpu, Key::LimitsMemory] {
+        for key in [ResourceKey::LimitsCpu, ResourceKey::LimitsMemory] {
             self.set(key, self.get(key).filter(|limit| *limit > 0));
         }
         self
@@ -202,7 +202,7 @@ impl Resources {
 
     /// The keys that `before` lacks. They cannot be removed in place again: the API server returns 422 `resource limits
     /// cannot be removed`.
-    pub fn added_to(&self, before: &Self) -> Vec<Key> {
+    pub fn added_to(&self, before: &Self) -> Vec<ResourceKey> {
         self.present().map(|(key, _)| key).filter(|key| before.get(*key).is_none()).collect()
     }
 }
@@ -220,7 +220,7 @@ impl fmt::Display for Resources {
 }
 
 /// Whether the template has every target value.
-pub fn carries(template: &ContainerResources, target: &ContainerResources) -> bool {
+pub fn contains_values(template: &ContainerResources, target: &ContainerResources) -> bool {
     target
         .iter()
         .all(|(name, wanted)| template.get(name).is_some_and(|in_template| wanted.changes_from(in_template).is_empty()))
@@ -233,16 +233,16 @@ pub fn set_flags(values: &ContainerResources) -> String {
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
-pub fn words(values: &ContainerResources) -> String {
+pub fn format_values(values: &ContainerResources) -> String {
     let one = |(name, block): (&String, &Resources)| {
-        let block = block.present().map(|(key, value)| format!("{key} {}", key.show(value)));
+        let block = block.present().map(|(key, value)| format!("{key} {}", key.display(value)));
         format!("{name}: {}", block.collect::<Vec<_>>().join(", "))
     };
     values.iter().map(one).collect::<Vec<_>>().join("; ")
 }
 
 /// The values of `of`, restricted to the keys of `named`.
-pub fn common(of: &ContainerResources, named: &ContainerResources) -> ContainerResources {
+pub fn restrict_to_keys(of: &ContainerResources, named: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
     for (name, block) in named {
         let Some(have) = of.get(name) else { continue };
@@ -254,7 +254,7 @@ pub fn common(of: &ContainerResources, named: &ContainerResources) -> ContainerR
 }
 
 /// The template values that differ from the target. Keys that the template lacks are omitted.
-pub fn born_with(target: &ContainerResources, template: &ContainerResources) -> ContainerResources {
+pub fn template_differences(target: &ContainerResources, template: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
     for (name, wanted) in target {
         let Some(in_template) = template.get(name) else { continue };
@@ -274,7 +274,7 @@ mod tests {
         let mut out = Resources::default();
         for part in text.split(',').filter(|p| !p.is_empty()) {
             let (path, value) = part.split_once('=').unwrap();
-            let key = Key::ALL.into_iter().find(|k| k.path() == path).unwrap();
+            let key = ResourceKey::ALL.into_iter().find(|k| k.path() == path).unwrap();
             let value =
                 if key.is_cpu() { Millicores::parse(value).unwrap().get() } else { Bytes::parse(value).unwrap().get() };
             out.set(key, Some(value));
@@ -298,7 +298,7 @@ mod tests {
     #[test]
     fn added_keys_are_named() {
         let want = block("requests.cpu=250m,limits.cpu=1");
-        assert_eq!(want.added_to(&block("requests.cpu=100m")), vec![Key::LimitsCpu]);
+        assert_eq!(want.added_to(&block("requests.cpu=100m")), vec![ResourceKey::LimitsCpu]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::recommendation::Recommendation;
-use super::resources::Key;
+use super::resources::ResourceKey;
 
 /// SHA-256 over the canonical text of a recommendation, as 64 hex digits.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -81,7 +81,7 @@ pub fn canonical(recommendation: &Recommendation) -> String {
     );
     for (name, resources) in recommendation.containers() {
         let _ = writeln!(text, "container {name}");
-        for key in Key::ALL {
+        for key in ResourceKey::ALL {
             if let Some(value) = resources.get(key) {
                 let _ = writeln!(text, "{key}={value}");
             }

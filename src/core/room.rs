@@ -7,110 +7,110 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::node_scaler::NodeScaler;
-use super::node_words::short;
-use super::plan::Counts;
+use super::node_scaler::NodeAutoscaler;
+use super::node_words::format_shortfall;
+use super::plan::BeforeAfter;
 use super::pod::PodUid;
 use super::preemption::may_preempt;
-use super::resources::{Amounts, ContainerResources, Key, Resources};
+use super::resources::{Amounts, ContainerResources, ResourceKey, Resources};
 
 /// One pod's resource change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Change {
+pub struct PodResize {
     pub uid: PodUid,
     pub node: Option<Arc<str>>,
-    pub counts: Counts,
+    pub effective: BeforeAfter,
     /// See [`PodView::preempts_below`](super::pod::PodView::preempts_below).
     pub preempts_below: Option<i32>,
 }
 
-impl Change {
+impl PodResize {
     /// Whether a request increases.
     pub fn grows(&self) -> bool {
-        [Key::RequestsCpu, Key::RequestsMemory]
+        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
             .into_iter()
-            .any(|key| self.counts.after.get(key) > self.counts.before.get(key))
+            .any(|key| self.effective.after.get(key) > self.effective.before.get(key))
     }
 }
 
 /// How much of a node to read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Detail {
+pub enum NodeDetail {
     /// Its allocatable resources.
-    Size,
+    Allocatable,
     /// Also its pods.
-    Tenants,
+    Pods,
     /// Also their PDBs and nominated pods, for every node instead of only the busiest.
-    WhoLeaves,
+    Preemption,
 }
 
-impl Detail {
-    pub fn of(changes: &[Change], can_preempt: bool) -> Self {
+impl NodeDetail {
+    pub fn of(changes: &[PodResize], can_preempt: bool) -> Self {
         if can_preempt && changes.iter().any(may_preempt) {
-            Self::WhoLeaves
-        } else if changes.iter().any(Change::grows) {
-            Self::Tenants
+            Self::Preemption
+        } else if changes.iter().any(PodResize::grows) {
+            Self::Pods
         } else {
-            Self::Size
+            Self::Allocatable
         }
     }
 
     /// The maximum number of nodes to read. Each costs up to two requests.
-    pub const fn most_nodes(self) -> usize {
+    pub const fn max_nodes(self) -> usize {
         match self {
-            Self::Size | Self::Tenants => 16,
-            Self::WhoLeaves => usize::MAX,
+            Self::Allocatable | Self::Pods => 16,
+            Self::Preemption => usize::MAX,
         }
     }
 }
 
 /// A node's capacity and pods.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct NodeRoom {
+pub struct NodeCapacity {
     pub name: Arc<str>,
     pub allocatable: Amounts,
     /// The visible pods on the node, including the workload's.
-    pub tenants: Vec<Tenant>,
+    pub pods: Vec<NodePod>,
     /// The pods of all namespaces are visible.
-    pub sees_all: bool,
+    pub has_all_pods: bool,
     /// The node disables preemption for resizes (`spec.podPreemptionPolicy`).
-    pub spares: bool,
+    pub disables_preemption: bool,
     /// `disruptionsAllowed` of each PodDisruptionBudget.
     pub budgets: Vec<i64>,
     /// The autoscaler that manages the node.
-    pub scaler: Option<NodeScaler>,
+    pub autoscaler: Option<NodeAutoscaler>,
 }
 
-impl NodeRoom {
+impl NodeCapacity {
     /// A message if the pod's requests exceed the node's allocatable resources.
-    pub fn lacks(&self, pod: &Resources) -> Option<String> {
+    pub fn exceeds_allocatable(&self, pod: &Resources) -> Option<String> {
         let all = Resources { requests: self.allocatable, limits: Amounts::default() };
-        [Key::RequestsCpu, Key::RequestsMemory].into_iter().find_map(|key| {
+        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().find_map(|key| {
             let (wanted, all) = pod.get(key).zip(all.get(key)).filter(|(wanted, all)| wanted > all)?;
-            Some(short(key, (all, "allocatable"), wanted))
+            Some(format_shortfall(key, (all, "allocatable"), wanted))
         })
     }
 }
 
 /// A pod on a node, in any namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Tenant {
+pub struct NodePod {
     pub uid: PodUid,
     /// `namespace/name`.
     pub name: Box<str>,
     pub priority: i32,
     /// The requests that the scheduler counts.
-    pub asks: Amounts,
-    pub since: Option<Timestamp>,
-    /// Indices into [`NodeRoom::budgets`].
+    pub requests: Amounts,
+    pub started_at: Option<Timestamp>,
+    /// Indices into [`NodeCapacity::budgets`].
     pub budgets: Vec<usize>,
     /// Nominated for the node after a preemption, but not bound yet.
-    pub is_coming: bool,
+    pub is_nominated: bool,
 }
 
 /// A `ResourceQuota` that applies to the pods.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct QuotaRoom {
+pub struct QuotaUsage {
     pub name: Box<str>,
     pub hard: Resources,
     pub used: Resources,
@@ -119,16 +119,16 @@ pub struct QuotaRoom {
 /// A node or quota that lacks the capacity to resize every pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shortage {
-    place: Place,
+    scope: ShortageScope,
     fits: usize,
     pods: usize,
-    key: Key,
+    key: ResourceKey,
     wanted: u64,
     left: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Place {
+enum ShortageScope {
     /// The node may have pods that are not visible.
     Node(Arc<str>),
     Quota(Box<str>),
@@ -137,87 +137,93 @@ enum Place {
 impl Shortage {
     /// The number of pods that would be Deferred. A quota rejects pods instead.
     pub const fn deferred(&self) -> usize {
-        match self.place {
-            Place::Node(_) => self.pods - self.fits,
-            Place::Quota(_) => 0,
+        match self.scope {
+            ShortageScope::Node(_) => self.pods - self.fits,
+            ShortageScope::Quota(_) => 0,
         }
     }
 }
 
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { place, fits, pods, key, wanted, left } = self;
+        let Self { scope, fits, pods, key, wanted, left } = self;
         let (wanted, left) = in_one_unit(*key, *wanted, *left);
-        let (place, at_most) = match place {
-            Place::Node(name) => (format!("node {name}"), "at most "),
-            Place::Quota(name) => (format!("ResourceQuota {name}"), ""),
+        let (scope, at_most) = match scope {
+            ShortageScope::Node(name) => (format!("node {name}"), "at most "),
+            ShortageScope::Quota(name) => (format!("ResourceQuota {name}"), ""),
         };
         let room = if *fits == 0 { "none".to_owned() } else { format!("{at_most}{fits}") };
         write!(
             f,
-            "{place} has capacity for {room} of {pods} pods: together they need {wanted} more of {key}, and it has {left} left"
+            "{scope} has capacity for {room} of {pods} pods: together they need {wanted} more of {key}, and it has {left} left"
         )
     }
 }
 
 /// Formats two amounts for comparison: `3000m` and `1400m`, not `3` and `1400m`.
-fn in_one_unit(key: Key, wanted: u64, left: u64) -> (String, String) {
+fn in_one_unit(key: ResourceKey, wanted: u64, left: u64) -> (String, String) {
     const MEBIBYTE: u64 = 1 << 20;
     // Larger amounts use their usual units.
     let most = 9999 * if key.is_cpu() { 1 } else { MEBIBYTE };
     if wanted.max(left) > most {
-        return key.show_both(wanted, left);
+        return key.display_pair(wanted, left);
     }
     let is_whole = |unit: u64| wanted.is_multiple_of(unit) && left.is_multiple_of(unit);
     let (wanted_shown, left_shown) = match key {
-        Key::RequestsCpu | Key::LimitsCpu if !is_whole(1000) => (format!("{wanted}m"), format!("{left}m")),
-        Key::RequestsMemory | Key::LimitsMemory if wanted >= MEBIBYTE && !is_whole(MEBIBYTE << 10) => {
+        ResourceKey::RequestsCpu | ResourceKey::LimitsCpu if !is_whole(1000) => {
+            (format!("{wanted}m"), format!("{left}m"))
+        }
+        ResourceKey::RequestsMemory | ResourceKey::LimitsMemory if wanted >= MEBIBYTE && !is_whole(MEBIBYTE << 10) => {
             (format!("{}Mi", wanted.div_ceil(MEBIBYTE)), format!("{}Mi", left / MEBIBYTE))
         }
-        Key::RequestsCpu | Key::LimitsCpu | Key::RequestsMemory | Key::LimitsMemory => {
-            (key.show(wanted), key.show(left))
+        ResourceKey::RequestsCpu | ResourceKey::LimitsCpu | ResourceKey::RequestsMemory | ResourceKey::LimitsMemory => {
+            (key.display(wanted), key.display(left))
         }
     };
-    (wanted_shown, if left == 0 { key.show(0) } else { left_shown })
+    (wanted_shown, if left == 0 { key.display(0) } else { left_shown })
 }
 
 /// The scarcest resource of each node that lacks capacity.
-pub fn shortages(changes: &[Change], nodes: &[NodeRoom]) -> Vec<Shortage> {
-    let one = |node: &NodeRoom| {
+pub fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Shortage> {
+    let one = |node: &NodeCapacity| {
         let here = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
-        let there = node.tenants.iter().filter(|tenant| !tenant.is_coming);
-        let asked = there.fold(Amounts::default(), |sum, one| sum.with(one.asks, u64::saturating_add));
+        let there = node.pods.iter().filter(|tenant| !tenant.is_nominated);
+        let asked = there.fold(Amounts::default(), |sum, one| sum.combine(one.requests, u64::saturating_add));
         let of = |requests: Amounts| Resources { requests, limits: Amounts::default() };
-        scarcest(&Place::Node(node.name.clone()), &here, of(node.allocatable), of(asked))
+        scarcest(&ShortageScope::Node(node.name.clone()), &here, of(node.allocatable), of(asked))
     };
     nodes.iter().filter_map(one).collect()
 }
 
 /// The scarcest resource of each quota that the changes would exceed.
-pub fn over_quota(changes: &[Change], quotas: &[QuotaRoom]) -> Vec<Shortage> {
+pub fn over_quota(changes: &[PodResize], quotas: &[QuotaUsage]) -> Vec<Shortage> {
     let pods = changes.iter().collect::<Vec<_>>();
-    let one = |quota: &QuotaRoom| scarcest(&Place::Quota(quota.name.clone()), &pods, quota.hard, quota.used);
+    let one = |quota: &QuotaUsage| scarcest(&ShortageScope::Quota(quota.name.clone()), &pods, quota.hard, quota.used);
     quotas.iter().filter_map(one).collect()
 }
 
 /// Warnings for quotas that the run leaves too full for a rolling update's surge pod.
-pub fn full_after(changes: &[Change], quotas: &[QuotaRoom], template: &ContainerResources) -> Vec<String> {
-    let add = |sum: Resources, block: &Resources| sum.with(&block.with_implied_requests(), u64::saturating_add);
+pub fn quota_surge_warnings(
+    changes: &[PodResize],
+    quotas: &[QuotaUsage],
+    template: &ContainerResources,
+) -> Vec<String> {
+    let add = |sum: Resources, block: &Resources| sum.combine(&block.with_implied_requests(), u64::saturating_add);
     let next = template.values().fold(Resources::default(), add);
     let (mut before, mut after) = (Resources::default(), Resources::default());
-    for Change { counts, .. } in changes {
-        before = before.with(&counts.before, u64::saturating_add);
-        after = after.with(&counts.after, u64::saturating_add);
+    for PodResize { effective, .. } in changes {
+        before = before.combine(&effective.before, u64::saturating_add);
+        after = after.combine(&effective.after, u64::saturating_add);
     }
-    let one = |quota: &QuotaRoom| {
-        let full = |key: &Key| {
+    let one = |quota: &QuotaUsage| {
+        let full = |key: &ResourceKey| {
             let (hard, next) = (quota.hard.get(*key)?, next.get(*key)?);
             let (used, of) = (quota.used.get(*key).unwrap_or(0), |sum: &Resources| sum.get(*key).unwrap_or(0));
             let then = used.saturating_add(of(&after)).saturating_sub(of(&before));
             (used.saturating_add(next) <= hard && then <= hard && then.saturating_add(next) > hard)
                 .then(|| (hard - then, next))
         };
-        let (key, (left, next)) = Key::ALL.into_iter().find_map(|key| Some((key, full(&key)?)))?;
+        let (key, (left, next)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, full(&key)?)))?;
         let (next, left) = in_one_unit(key, next, left);
         Some(format!(
             "ResourceQuota {} will have {left} of {key} left, but a new pod needs {next}: a rolling update would stall",
@@ -228,20 +234,23 @@ pub fn full_after(changes: &[Change], quotas: &[QuotaRoom], template: &Container
 }
 
 /// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
-pub fn way_back(changes: &[Change], can_preempt: bool) -> Option<String> {
-    let given = |pod: &Change, key: Key| {
+pub fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Option<String> {
+    let given = |pod: &PodResize, key: ResourceKey| {
         let of = |block: &Resources| block.get(key).unwrap_or(0);
-        of(&pod.counts.before).saturating_sub(of(&pod.counts.after))
+        of(&pod.effective.before).saturating_sub(of(&pod.effective.after))
     };
-    let back = |key: Key| changes.iter().map(|pod| given(pod, key)).fold(0, u64::saturating_add);
-    let keys = [Key::RequestsCpu, Key::RequestsMemory].into_iter().filter(|key| back(*key) > 0).collect::<Vec<_>>();
+    let back = |key: ResourceKey| changes.iter().map(|pod| given(pod, key)).fold(0, u64::saturating_add);
+    let keys = [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
+        .into_iter()
+        .filter(|key| back(*key) > 0)
+        .collect::<Vec<_>>();
     let pods = changes.iter().filter(|pod| keys.iter().any(|key| given(pod, *key) > 0)).collect::<Vec<_>>();
     let nodes = pods.iter().filter_map(|pod| pod.node.as_deref()).collect::<BTreeSet<_>>();
     let place = match (nodes.len(), nodes.first()) {
         (1, Some(node)) => format!("node {node}"),
         (count, _) => format!("{count} nodes"),
     };
-    let amounts = keys.iter().map(|key| format!("{} of {key}", key.show(back(*key)))).collect::<Vec<_>>();
+    let amounts = keys.iter().map(|key| format!("{} of {key}", key.display(back(*key)))).collect::<Vec<_>>();
     let preempts = can_preempt && pods.iter().any(|pod| pod.preempts_below.is_some_and(|priority| priority > 0));
     let then = if preempts { "preempts them or is Deferred" } else { "is Deferred" };
     let amounts = amounts.join(" and ");
@@ -249,10 +258,11 @@ pub fn way_back(changes: &[Change], can_preempt: bool) -> Option<String> {
         .then(|| format!("{place}: the resize frees {amounts}; if other pods take that capacity, a rollback {then}"))
 }
 
-fn scarcest(place: &Place, pods: &[&Change], total: Resources, used: Resources) -> Option<Shortage> {
-    let of = |key: Key| {
-        let sums =
-            pods.iter().map(|pod| (pod.counts.before.get(key).unwrap_or(0), pod.counts.after.get(key).unwrap_or(0)));
+fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: Resources) -> Option<Shortage> {
+    let of = |key: ResourceKey| {
+        let sums = pods
+            .iter()
+            .map(|pod| (pod.effective.before.get(key).unwrap_or(0), pod.effective.after.get(key).unwrap_or(0)));
         let sums = sums.collect::<Vec<_>>();
         // Capacity that some pods free is available to the others.
         let back = sums.iter().map(|(before, after)| before.saturating_sub(*after)).sum::<u64>();
@@ -267,10 +277,10 @@ fn scarcest(place: &Place, pods: &[&Change], total: Resources, used: Resources) 
             used <= left
         });
         let missing = more.len() - fitting.count();
-        let (fits, pods, place) = (pods.len() - missing, pods.len(), place.clone());
-        (missing > 0).then_some(Shortage { place, fits, pods, key, wanted, left })
+        let (fits, pods, scope) = (pods.len() - missing, pods.len(), scope.clone());
+        (missing > 0).then_some(Shortage { scope, fits, pods, key, wanted, left })
     };
-    Key::ALL.into_iter().filter_map(of).min_by_key(|shortage| shortage.fits)
+    ResourceKey::ALL.into_iter().filter_map(of).min_by_key(|shortage| shortage.fits)
 }
 
 #[cfg(test)]
@@ -288,9 +298,11 @@ mod tests {
     #[case("requests.cpu=2500m,requests.memory=3Gi", Some("2 CPU allocatable, 2500m requested"))]
     #[case("requests.memory=3Gi", Some("2Gi memory allocatable, 3Gi requested"))]
     fn a_pod_above_allocatable(#[case] pod: &str, #[case] want: Option<&str>) {
-        let node =
-            NodeRoom { allocatable: block("requests.cpu=2,requests.memory=2Gi").requests, ..NodeRoom::default() };
-        assert_eq!(node.lacks(&block(pod)).as_deref(), want);
+        let node = NodeCapacity {
+            allocatable: block("requests.cpu=2,requests.memory=2Gi").requests,
+            ..NodeCapacity::default()
+        };
+        assert_eq!(node.exceeds_allocatable(&block(pod)).as_deref(), want);
     }
 
     #[rstest]
@@ -374,23 +386,28 @@ mod tests {
     /// Checks the message for a full node.
     fn assert_shortage(pods: &[PodView], target: &[(&str, &str)], full: &str, want: Option<&str>) {
         let plan = plan(&testing::workload(""), pods, &testing::containers(target), &Policy::default(), 37);
-        let said = shortages(&plan.changes(), &[node(full, full)]);
-        let said = said.iter().map(ToString::to_string).collect::<String>();
-        assert!(want.map_or(said.is_empty(), |want| said.contains(want)), "{said}");
+        let output = shortages(&plan.changes(), &[node(full, full)]);
+        let output = output.iter().map(ToString::to_string).collect::<String>();
+        assert!(want.map_or(output.is_empty(), |want| output.contains(want)), "{output}");
     }
 
-    fn node(gives: &str, asked: &str) -> NodeRoom {
-        let asks = block(asked).requests;
-        let tenant = Tenant {
+    fn node(gives: &str, asked: &str) -> NodeCapacity {
+        let requests = block(asked).requests;
+        let tenant = NodePod {
             uid: PodUid::new("all"),
             name: "shop/all".into(),
             priority: 0,
-            asks,
-            since: None,
+            requests,
+            started_at: None,
             budgets: Vec::new(),
-            is_coming: false,
+            is_nominated: false,
         };
-        NodeRoom { name: "n1".into(), allocatable: block(gives).requests, tenants: vec![tenant], ..NodeRoom::default() }
+        NodeCapacity {
+            name: "n1".into(),
+            allocatable: block(gives).requests,
+            pods: vec![tenant],
+            ..NodeCapacity::default()
+        }
     }
 
     fn five(target: &str) -> Plan {
@@ -419,9 +436,9 @@ mod tests {
     #[case::of_something_else("requests.cpu=40m", "limits.memory=1Gi", "")]
     fn a_quota_counts_all_pods(#[case] target: &str, #[case] hard: &str, #[case] want: &str) {
         let plan = five(target);
-        let quotas = [QuotaRoom { name: "team".into(), hard: block(hard), used: block("requests.cpu=100m") }];
+        let quotas = [QuotaUsage { name: "team".into(), hard: block(hard), used: block("requests.cpu=100m") }];
         let over = over_quota(&plan.changes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
-        let full = full_after(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
+        let full = quota_surge_warnings(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
         assert_eq!([over, full].concat().join("; "), want);
     }
 
@@ -437,8 +454,8 @@ mod tests {
         #[case] want: Option<&str>,
     ) {
         let changes = five(target).changes();
-        let changes = changes.into_iter().map(|change| Change { preempts_below, ..change }).collect::<Vec<_>>();
-        let said = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
-        assert_eq!(way_back(&changes, can_preempt), want.map(|then| format!("{said}{then}")));
+        let changes = changes.into_iter().map(|change| PodResize { preempts_below, ..change }).collect::<Vec<_>>();
+        let output = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
+        assert_eq!(rollback_capacity_warning(&changes, can_preempt), want.map(|then| format!("{output}{then}")));
     }
 }

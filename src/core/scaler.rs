@@ -5,39 +5,45 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::pod::{ContainerRole, ContainerView, PodView};
-use super::resources::{ContainerResources, Key, Resources};
+use super::resources::{ContainerResources, ResourceKey, Resources};
 
 /// A `HorizontalPodAutoscaler` that scales a workload on utilization.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Scaler {
+pub struct Hpa {
     pub name: String,
     /// The KEDA `ScaledObject` that owns it.
-    pub made_for: Option<String>,
-    pub shares: Vec<Share>,
+    #[serde(rename = "madeFor")]
+    pub scaled_object: Option<String>,
+    #[serde(rename = "shares")]
+    pub targets: Vec<UtilizationTarget>,
     /// Current, minimum and maximum replicas.
-    pub pods: u64,
-    pub least: u64,
-    pub most: u64,
+    #[serde(rename = "pods")]
+    pub replicas: u64,
+    #[serde(rename = "least")]
+    pub min_replicas: u64,
+    #[serde(rename = "most")]
+    pub max_replicas: u64,
 }
 
 /// A utilization target, as a percentage of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Share {
+pub struct UtilizationTarget {
     /// The request.
-    pub key: Key,
+    pub key: ResourceKey,
     /// Set for a `ContainerResource` metric.
     pub container: Option<String>,
     pub percent: u64,
     /// The current utilization in percent, if the status reports it.
-    pub used: Option<u64>,
+    #[serde(rename = "used")]
+    pub current_percent: Option<u64>,
 }
 
 /// A target's absolute value per pod before and after the change, in millicores or bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Moved {
+pub struct TargetShift {
     pub percent: u64,
     pub before: u64,
     pub after: u64,
@@ -49,17 +55,17 @@ pub struct Moved {
 /// The controller's default tolerance, in percent of the target.
 const TOLERANCE: u128 = 10;
 
-impl fmt::Display for Scaler {
+impl fmt::Display for Hpa {
     /// The object that the user would edit.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.made_for {
+        match &self.scaled_object {
             Some(name) => write!(f, "ScaledObject {name:?}"),
             None => write!(f, "HorizontalPodAutoscaler {:?}", self.name),
         }
     }
 }
 
-impl fmt::Display for Moved {
+impl fmt::Display for TargetShift {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.pods {
             Some((now, then)) if now == then => write!(f, "at the current load this metric keeps {now} pods"),
@@ -72,62 +78,67 @@ impl fmt::Display for Moved {
     }
 }
 
-impl Share {
-    fn counts(&self, container: &str) -> bool {
+impl UtilizationTarget {
+    fn applies_to(&self, container: &str) -> bool {
         self.container.as_deref().is_none_or(|only| only == container)
     }
 
     /// The pod's total request as the controller computes it, without init containers.
-    fn asked(&self, pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> u64 {
+    fn total_request(&self, pod: &PodView, block: impl Fn(&str, &ContainerView) -> Resources) -> u64 {
         let counted =
-            pod.containers.iter().filter(|(name, view)| view.role != ContainerRole::Init && self.counts(name));
+            pod.containers.iter().filter(|(name, view)| view.role != ContainerRole::Init && self.applies_to(name));
         counted.filter_map(|(name, view)| block(name, view).get(self.key)).fold(0, u64::saturating_add)
     }
 }
 
-impl Scaler {
+impl Hpa {
     /// The targets that the pod's change shifts.
-    pub fn moved<'a>(
+    pub fn shifted_targets<'a>(
         &'a self,
         pod: &'a PodView,
         after: impl Fn(&str, &ContainerView) -> Resources + 'a,
-    ) -> impl Iterator<Item = (&'a Share, Moved)> + 'a {
-        self.shares.iter().filter_map(move |share| {
-            let (before, after) = (share.asked(pod, |_, view| view.desired), share.asked(pod, &after));
+    ) -> impl Iterator<Item = (&'a UtilizationTarget, TargetShift)> + 'a {
+        self.targets.iter().filter_map(move |share| {
+            let (before, after) = (share.total_request(pod, |_, view| view.desired), share.total_request(pod, &after));
             let of = |asked: u64| asked.saturating_mul(share.percent) / 100;
-            let pods = share.used.map(|used| (self.pods, self.wants(share.percent, used, before, after)));
-            let moved = Moved { percent: share.percent, before: of(before), after: of(after), pods };
+            let pods = share
+                .current_percent
+                .map(|used| (self.replicas, self.desired_replicas(share.percent, used, before, after)));
+            let moved = TargetShift { percent: share.percent, before: of(before), after: of(after), pods };
             (before != after).then_some((share, moved))
         })
     }
 
     /// The desired replicas for this target alone, by the controller's formula.
-    fn wants(&self, percent: u64, used: u64, before: u64, after: u64) -> u64 {
+    fn desired_replicas(&self, percent: u64, used: u64, before: u64, after: u64) -> u64 {
         let [percent, used, before, after] = [percent, used, before, after].map(u128::from);
         let (uses, target) = (used * before, (percent * after).max(1));
         let is_near = uses.abs_diff(target) * 100 <= target * TOLERANCE;
-        let wants = if is_near { u128::from(self.pods) } else { (u128::from(self.pods) * uses).div_ceil(target) };
-        u64::try_from(wants).unwrap_or(u64::MAX).clamp(self.least, self.most.max(self.least))
+        let wants =
+            if is_near { u128::from(self.replicas) } else { (u128::from(self.replicas) * uses).div_ceil(target) };
+        u64::try_from(wants).unwrap_or(u64::MAX).clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
     }
 }
 
 /// Recommended requests that were excluded because an autoscaler scales on them, with their limits.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Spared<'a> {
+pub struct AutoscaledValues<'a> {
     pub values: ContainerResources,
     /// The first such autoscaler.
-    pub by: &'a Scaler,
+    pub by: &'a Hpa,
 }
 
 /// Removes the requests that an autoscaler scales on from a recommender's output. Otherwise each new request would
 /// change the replica count, and with it the next recommendation.
-pub fn spare<'a>(scalers: &'a [Scaler], advised: &mut ContainerResources) -> Option<Spared<'a>> {
+pub fn exclude_autoscaled<'a>(scalers: &'a [Hpa], advised: &mut ContainerResources) -> Option<AutoscaledValues<'a>> {
     let mut spared = None;
     for (container, block) in &mut *advised {
-        for (request, limit) in Key::PAIRS {
-            let measures = |by: &&Scaler| by.shares.iter().any(|share| share.key == request && share.counts(container));
+        for (request, limit) in ResourceKey::PAIRS {
+            let measures =
+                |by: &&Hpa| by.targets.iter().any(|share| share.key == request && share.applies_to(container));
             let Some(by) = scalers.iter().find(measures).filter(|_| block.get(request).is_some()) else { continue };
-            let Spared { values, .. } = spared.get_or_insert_with(|| Spared { values: ContainerResources::new(), by });
+            let AutoscaledValues { values, .. } =
+                spared.get_or_insert_with(|| AutoscaledValues { values: ContainerResources::new(), by });
             let values = values.entry(container.clone()).or_default();
             for key in [request, limit] {
                 values.set(key, block.get(key));
@@ -146,9 +157,16 @@ mod tests {
     use super::*;
     use crate::core::testing::{block, containers, pod};
 
-    fn scaler(key: Key, container: Option<&str>, used: Option<u64>) -> Scaler {
-        let share = Share { key, container: container.map(str::to_owned), percent: 80, used };
-        Scaler { name: "web".to_owned(), shares: vec![share], pods: 5, least: 1, most: 10, ..Scaler::default() }
+    fn scaler(key: ResourceKey, container: Option<&str>, current_percent: Option<u64>) -> Hpa {
+        let share = UtilizationTarget { key, container: container.map(str::to_owned), percent: 80, current_percent };
+        Hpa {
+            name: "web".to_owned(),
+            targets: vec![share],
+            replicas: 5,
+            min_replicas: 1,
+            max_replicas: 10,
+            ..Hpa::default()
+        }
     }
 
     /// `app` goes from 100m to `cpu`; `log` stays at 100m.
@@ -185,10 +203,10 @@ mod tests {
         let pod = pod(&[("app", "requests.cpu=100m"), ("log", "requests.cpu=100m")]);
         let target = block(&format!("requests.cpu={cpu}"));
         let after = |name: &str, view: &ContainerView| if name == "app" { target } else { view.desired };
-        let scaler = scaler(Key::RequestsCpu, container, used);
-        let moved = scaler
-            .moved(&pod, after)
-            .map(|(share, moved)| format!("{} {} {moved}", share.key.show(moved.before), share.key.show(moved.after)));
+        let scaler = scaler(ResourceKey::RequestsCpu, container, used);
+        let moved = scaler.shifted_targets(&pod, after).map(|(share, moved)| {
+            format!("{} {} {moved}", share.key.display(moved.before), share.key.display(moved.after))
+        });
         assert_eq!(moved.collect::<String>(), want);
     }
 
@@ -206,8 +224,8 @@ mod tests {
     fn autoscaled_requests_are_excluded(#[case] container: Option<&str>, #[case] stays: &str, #[case] want: &str) {
         let app = "requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=2Gi";
         let mut advised = containers(&[("app", app), ("log", "requests.cpu=50m")]);
-        let scalers = [scaler(Key::RequestsCpu, container, None)];
-        let spared = spare(&scalers, &mut advised).unwrap();
+        let scalers = [scaler(ResourceKey::RequestsCpu, container, None)];
+        let spared = exclude_autoscaled(&scalers, &mut advised).unwrap();
         let shown = |all: &ContainerResources| {
             all.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" ")
         };

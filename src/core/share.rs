@@ -43,7 +43,7 @@ impl Share {
 
 impl Share {
     /// Whether this count exceeds the eligible pods and was probably meant as a percentage.
-    fn forgets_percent(self, eligible: usize) -> bool {
+    fn lacks_percent_sign(self, eligible: usize) -> bool {
         match self {
             Self::Count(count) => count <= 100 && usize::try_from(count).is_ok_and(|count| count > eligible),
             Self::Percent(_) => false,
@@ -135,16 +135,16 @@ impl Steps {
 
     /// Prepends a one-pod step if the first step lacks a percent sign: `50` for 8 pods would resize all at once.
     #[must_use]
-    pub fn careful(&self, eligible: usize) -> Self {
+    pub fn with_safe_first_step(&self, eligible: usize) -> Self {
         let mut shares = self.0.clone();
-        if self.0.first().is_some_and(|first| first.forgets_percent(eligible)) && eligible > 1 {
+        if self.0.first().is_some_and(|first| first.lacks_percent_sign(eligible)) && eligible > 1 {
             shares.insert(0, Share::Count(1));
         }
         Self(shares)
     }
 
     /// Warnings about steps that are probably unintended for this number of eligible pods.
-    pub fn doubts(&self, eligible: usize) -> Vec<String> {
+    pub fn warnings(&self, eligible: usize) -> Vec<String> {
         let has = if eligible == 1 { "1 is".to_owned() } else { format!("{eligible} are") };
         let too_many = self.0.iter().find_map(|share| match share {
             Share::Count(count) if usize::try_from(*count).is_ok_and(|count| count > eligible) => Some(*count),
@@ -152,28 +152,28 @@ impl Steps {
         });
         let mut out = Vec::new();
         if let Some(count) = too_many.filter(|_| eligible > 0) {
-            let meant = if Share::Count(count).forgets_percent(eligible) {
+            let meant = if Share::Count(count).lacks_percent_sign(eligible) {
                 format!("; did you mean {count}%?")
             } else {
                 String::new()
             };
             out.push(format!("step {count} means {count} pods, and {has} eligible{meant}"));
         }
-        if self.careful(eligible) != *self {
+        if self.with_safe_first_step(eligible) != *self {
             out.push("a one-pod step is added first".to_owned());
         }
-        out.extend(self.left_out(eligible));
+        out.extend(self.uncovered_pods(eligible));
         out
     }
 
     /// `1 of 4 pods; 3 are not part of any step`, if the last step does not cover all pods.
-    pub fn left_out(&self, eligible: usize) -> Option<String> {
-        left_out(&self.0, eligible)
+    pub fn uncovered_pods(&self, eligible: usize) -> Option<String> {
+        describe_uncovered(&self.0, eligible)
     }
 }
 
 /// The same for a slice of steps.
-pub fn left_out(steps: &[Share], eligible: usize) -> Option<String> {
+pub fn describe_uncovered(steps: &[Share], eligible: usize) -> Option<String> {
     let last = steps.last()?.of(eligible);
     let (rest, verb) = (eligible - last, if eligible - last == 1 { "is" } else { "are" });
     (rest > 0).then(|| format!("{last} of {eligible} pods; {rest} {verb} not part of any step"))
@@ -261,7 +261,7 @@ mod tests {
     #[case("4", 4, &[])]
     #[case("10", 0, &[])]
     fn suspicious_steps_get_warnings(#[case] steps: &str, #[case] eligible: usize, #[case] want: &[&str]) {
-        assert_eq!(steps.parse::<Steps>().unwrap().doubts(eligible), want);
+        assert_eq!(steps.parse::<Steps>().unwrap().warnings(eligible), want);
     }
 
     #[rstest]
@@ -272,9 +272,9 @@ mod tests {
     #[case::more_than_a_percentage_can_be("500", 8, "500")]
     #[case::all_at_once_on_purpose("100%", 8, "100%")]
     fn a_missing_percent_sign_adds_a_one_pod_step(#[case] steps: &str, #[case] eligible: usize, #[case] want: &str) {
-        let careful = steps.parse::<Steps>().unwrap().careful(eligible);
+        let careful = steps.parse::<Steps>().unwrap().with_safe_first_step(eligible);
         assert_eq!(careful.to_string(), want);
-        assert_eq!(careful.careful(eligible), careful, "must be idempotent for a repeated run");
+        assert_eq!(careful.with_safe_first_step(eligible), careful, "must be idempotent for a repeated run");
     }
 
     proptest! {

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::adopt::{Progress, fit};
+use super::adopt::{AdoptionState, fit};
 use super::canary;
 use super::evidence::Checks;
 use super::evidence::recheck::{self, UnhealthyPod};
 use super::journal::{Record, Run, Stage};
 use super::lock::LeaseView;
-use super::persist::Delivery;
+use super::persist::ManagedBy;
 use super::pod::{ContainerView, PodUid, PodView};
-use super::resources::{self, ContainerResources, Key, Resources};
+use super::resources::{self, ContainerResources, ResourceKey, Resources};
 use super::rollout::event::{PodEvent, PodState};
-use super::rollout::observation::{Observation, WorkloadSighting};
-use super::rollout::outcome::{Ending, Stop};
-use super::rollout::survey::{Survey, survey};
+use super::rollout::observation::{Observation, ObservedWorkload};
+use super::rollout::outcome::{RunOutcome, StopReason};
+use super::rollout::survey::{RunInspection, inspect_run};
 use super::workload::{WorkloadKind, WorkloadRef};
 
 /// A snapshot of a workload.
@@ -31,21 +31,21 @@ pub struct Status {
     /// The owner of a ReplicaSet.
     pub parent: Option<WorkloadRef>,
     /// The tool that manages its manifest.
-    pub delivery: Option<Delivery>,
+    pub managed_by: Option<ManagedBy>,
     /// The workload is known not to be paused, even if a run paused it earlier.
-    pub is_free: bool,
-    pub operator: Operator,
+    pub is_unpaused: bool,
+    pub holder: LeaseHolder,
     /// The stored record belongs to a deleted workload of the same name, and is ignored.
     pub foreign_record: bool,
     /// Shared, because a watch builds several snapshots per second from one record.
     pub record: Arc<Record>,
-    pub survey: Option<Survey>,
+    pub inspection: Option<RunInspection>,
     /// The values shown for each pod, in order: those in the recommendation, and any that have drifted.
-    pub values: Vec<(String, Key)>,
+    pub values: Vec<(String, ResourceKey)>,
     /// The run's pods in step order, then the others. Ties are sorted by name.
     pub pods: Vec<PodStatus>,
     /// The template values that differ from the recommendation.
-    pub born_with: ContainerResources,
+    pub new_pod_values: ContainerResources,
     /// Pods that have crashed at the last validated values, replacements included. Sorted by name.
     pub unhealthy: Vec<UnhealthyPod>,
     /// See [`WorkloadView::stale_hash`](super::workload::WorkloadView::stale_hash).
@@ -54,15 +54,15 @@ pub struct Status {
 
 /// The holder of a workload's lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Operator {
-    Nobody,
-    /// `silent` is set if the last renewal is older than the lease duration by the local clock. The holder may have
+pub enum LeaseHolder {
+    Vacant,
+    /// `expired_age` is set if the last renewal is older than the lease duration by the local clock. The holder may have
     /// died.
     Held {
         identity: String,
         since: Option<Timestamp>,
         renewed: Option<Timestamp>,
-        silent: Option<Duration>,
+        expired_age: Option<Duration>,
     },
     /// The lease could not be read.
     Unknown(String),
@@ -79,7 +79,7 @@ pub struct PodStatus {
     /// In the order of `Status::values`.
     pub drift: Vec<Drift>,
     /// Pod-level resources (`spec.resources`).
-    pub own: Resources,
+    pub pod_level: Resources,
 }
 
 /// One resource value of a pod from each source, in millicores or bytes.
@@ -110,23 +110,23 @@ impl PodStatus {
     }
 }
 
-impl Operator {
+impl LeaseHolder {
     pub fn of(lease: Option<LeaseView>, now: Timestamp) -> Self {
-        let silent = lease.as_ref().and_then(|lease| lease.silent(now));
+        let expired_age = lease.as_ref().and_then(|lease| lease.expired_age(now));
         let Some(LeaseView { holder: Some(identity), acquired_at, renewed_at, .. }) = lease else {
-            return Self::Nobody;
+            return Self::Vacant;
         };
-        Self::Held { identity, since: acquired_at, renewed: renewed_at, silent }
+        Self::Held { identity, since: acquired_at, renewed: renewed_at, expired_age }
     }
 
     /// Whether the holder appears to be alive.
-    pub const fn is_at_work(&self) -> bool {
-        matches!(self, Self::Held { silent: None, .. })
+    pub const fn is_alive(&self) -> bool {
+        matches!(self, Self::Held { expired_age: None, .. })
     }
 
     /// The same, but also true if the lease is unreadable.
-    pub const fn may_be_at_work(&self) -> bool {
-        matches!(self, Self::Held { silent: None, .. } | Self::Unknown(_))
+    pub const fn may_be_alive(&self) -> bool {
+        matches!(self, Self::Held { expired_age: None, .. } | Self::Unknown(_))
     }
 }
 
@@ -142,26 +142,26 @@ impl Status {
 
     /// Whether the last run was persisted, and a later manifest overwrote its values.
     pub fn is_overwritten(&self) -> bool {
-        let persisted = |run: &Run| matches!(&run.stage, Stage::Ended { ending: Ending::Persisted, .. });
-        !self.born_with.is_empty() && self.record.run.as_ref().is_some_and(persisted)
+        let persisted = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::Persisted, .. });
+        !self.new_pod_values.is_empty() && self.record.run.as_ref().is_some_and(persisted)
     }
 
     /// Argo CD, Flux or Helm has deployed the validated values, so there is nothing left to commit.
     pub fn is_delivered(&self) -> bool {
         let validated =
-            |run: &Run| matches!(&run.stage, Stage::Ended { ending: Ending::ValidatedWithoutPersistence, .. });
-        self.delivery.is_some()
-            && self.born_with.is_empty()
-            && self.record.given_to_new_pods().is_none()
+            |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::ValidatedWithoutPersistence, .. });
+        self.managed_by.is_some()
+            && self.new_pod_values.is_empty()
+            && self.record.new_pod_overrides().is_none()
             && self.record.run.as_ref().is_some_and(validated)
     }
 
     /// Whether the last run was rolled back to an earlier run's values, which the template lacks.
     pub fn has_earlier_values(&self) -> bool {
-        let rolled_back = |run: &Run| matches!(&run.stage, Stage::Ended { ending: Ending::RolledBack { .. }, .. });
+        let rolled_back = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::RolledBack { .. }, .. });
         self.record.run.as_ref().is_some_and(rolled_back)
             && !self.record.left_on_pods().is_empty()
-            && fit::proven(&self.record, &self.workload).is_ok()
+            && fit::adoptable_values(&self.record, &self.workload).is_ok()
             && self.pods.iter().any(PodStatus::is_lost_when_replaced)
     }
 }
@@ -170,19 +170,19 @@ impl Status {
 pub fn status(
     workload: WorkloadRef,
     record: Arc<Record>,
-    operator: Operator,
+    holder: LeaseHolder,
     server_minor: u32,
     observation: &Observation<'_>,
     ready_since: &BTreeMap<PodUid, Timestamp>,
 ) -> Status {
     let run = record.run.as_ref();
-    let seen = run.map(|run| survey(workload.clone(), run, &record, server_minor, observation, ready_since));
+    let seen = run.map(|run| inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since));
     let (template, gone) = match observation.workload {
-        WorkloadSighting::Present(view) => (view.template.clone(), None),
-        WorkloadSighting::Gone(message) => (ContainerResources::new(), Some(message.clone())),
+        ObservedWorkload::Present(view) => (view.template.clone(), None),
+        ObservedWorkload::Gone(message) => (ContainerResources::new(), Some(message.clone())),
     };
     let target = run.map(|run| run.started.target.clone()).unwrap_or_default();
-    let overrides = record.given_to_new_pods().cloned().unwrap_or_default();
+    let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
     let values = values(&target, &template, observation.pods);
     let in_run = |uid: &PodUid| seen.as_ref().and_then(|seen| seen.pods.get(uid).cloned());
     let mut pods =
@@ -194,15 +194,16 @@ pub fn status(
         pods.extend(gone.map(|(uid, event)| gone_pod(uid, event, values.len())));
     }
     pods.sort_by(|a, b| rank(a).cmp(&rank(b)));
-    let wanted = overrides.is_empty() && run.is_some_and(|run| keeps_values(&run.stage));
-    let born_with = if wanted { resources::born_with(&target, &template) } else { ContainerResources::new() };
-    let (delivery, is_free, parent) = match observation.workload {
-        WorkloadSighting::Present(view) => {
-            let parent = view.relatives.first().filter(|_| workload.kind == WorkloadKind::ReplicaSet);
-            let is_free = workload.kind.has_replica_sets() && !view.is_paused;
-            (view.delivery, is_free, parent.map(|parent| parent.reference.clone()))
+    let wanted = overrides.is_empty() && run.is_some_and(|run| expects_values(&run.stage));
+    let new_pod_values =
+        if wanted { resources::template_differences(&target, &template) } else { ContainerResources::new() };
+    let (managed_by, is_unpaused, parent) = match observation.workload {
+        ObservedWorkload::Present(view) => {
+            let parent = view.related.first().filter(|_| workload.kind == WorkloadKind::ReplicaSet);
+            let is_unpaused = workload.kind.has_replica_sets() && !view.is_paused;
+            (view.managed_by, is_unpaused, parent.map(|parent| parent.reference.clone()))
         }
-        WorkloadSighting::Gone(_) => (None, true, None),
+        ObservedWorkload::Gone(_) => (None, true, None),
     };
     Status {
         stale_hash: canary::stale_hash(observation, &record),
@@ -210,29 +211,31 @@ pub fn status(
         workload,
         gone,
         parent,
-        delivery,
-        is_free,
-        operator,
+        managed_by,
+        is_unpaused,
+        holder,
         foreign_record: false,
         record,
-        survey: seen,
+        inspection: seen,
         values,
         pods,
-        born_with,
+        new_pod_values,
     }
 }
 
 /// Whether pods should have the run's values, which is not the case after a rollback.
-const fn keeps_values(stage: &Stage) -> bool {
+const fn expects_values(stage: &Stage) -> bool {
     match stage {
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
         Stage::RollingBack { .. } => false,
-        Stage::Ended { ending, .. } => match ending {
-            Ending::ValidatedWithoutPersistence
-            | Ending::ValidatedAwaitingPersistence
-            | Ending::Persisted
-            | Ending::Aborted { .. } => true,
-            Ending::RolledBack { .. } | Ending::RollbackIncomplete { .. } | Ending::Superseded { .. } => false,
+        Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence
+            | RunOutcome::ValidatedAwaitingPersistence
+            | RunOutcome::Persisted
+            | RunOutcome::Aborted { .. } => true,
+            RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. } | RunOutcome::Superseded { .. } => {
+                false
+            }
         },
     }
 }
@@ -246,12 +249,12 @@ fn values(
     target: &ContainerResources,
     template: &ContainerResources,
     pods: &BTreeMap<PodUid, PodView>,
-) -> Vec<(String, Key)> {
+) -> Vec<(String, ResourceKey)> {
     let wanted = target.iter().flat_map(|(name, block)| block.present().map(|(key, _)| (name.clone(), key)));
     let mut found = wanted.collect::<BTreeSet<_>>();
     for pod in pods.values() {
         for (name, container) in &pod.containers {
-            let differs = Key::ALL
+            let differs = ResourceKey::ALL
                 .into_iter()
                 .filter(|key| drift(name, *key, container, [template, &ContainerResources::new()]).differs());
             found.extend(differs.map(|key| (name.to_string(), key)));
@@ -269,13 +272,13 @@ impl Drift {
 }
 
 /// `new_pod_sources` holds the template's values and the admission policy's overrides.
-fn drift(name: &str, key: Key, container: &ContainerView, new_pod_sources: [&ContainerResources; 2]) -> Drift {
+fn drift(name: &str, key: ResourceKey, container: &ContainerView, new_pod_sources: [&ContainerResources; 2]) -> Drift {
     let [template, policy] = new_pod_sources;
     let allocated = container.allocated.and_then(|amounts| match key {
-        Key::RequestsCpu => amounts.cpu.map(super::quantity::Millicores::get),
-        Key::RequestsMemory => amounts.memory.map(super::quantity::Bytes::get),
+        ResourceKey::RequestsCpu => amounts.cpu.map(super::quantity::Millicores::get),
+        ResourceKey::RequestsMemory => amounts.memory.map(super::quantity::Bytes::get),
         // The kubelet reports allocations only for requests.
-        Key::LimitsCpu | Key::LimitsMemory => None,
+        ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => None,
     });
     Drift {
         template: template.get(name).and_then(|block| block.with_implied_requests().get(key)),
@@ -289,10 +292,10 @@ fn drift(name: &str, key: Key, container: &ContainerView, new_pod_sources: [&Con
 fn pod_status(
     pod: &PodView,
     in_run: Option<PodEvent>,
-    values: &[(String, Key)],
+    values: &[(String, ResourceKey)],
     new_pod_sources: [&ContainerResources; 2],
 ) -> PodStatus {
-    let one = |(name, key): &(String, Key)| {
+    let one = |(name, key): &(String, ResourceKey)| {
         pod.containers.get(name.as_str()).map_or_else(Drift::default, |c| drift(name, *key, c, new_pod_sources))
     };
     PodStatus {
@@ -302,7 +305,7 @@ fn pod_status(
         created_at: pod.created_at,
         in_run,
         drift: values.iter().map(one).collect(),
-        own: pod.own,
+        pod_level: pod.pod_level,
     }
 }
 
@@ -314,19 +317,19 @@ fn gone_pod(uid: &PodUid, event: &PodEvent, values: usize) -> PodStatus {
         created_at: None,
         in_run: Some(event.clone()),
         drift: vec![Drift::default(); values],
-        own: Resources::default(),
+        pod_level: Resources::default(),
     }
 }
 
 /// The run's state as one word: its stage, stop reason or outcome.
-pub fn state_word(run: &Run, operator: &Operator) -> &'static str {
+pub fn state_name(run: &Run, operator: &LeaseHolder) -> &'static str {
     match &run.stage {
-        Stage::Ended { ending, .. } => ending_word(ending),
+        Stage::Ended { outcome, .. } => outcome_name(outcome),
         Stage::RollingBack { .. } => "RollingBack",
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
-            if !operator.is_at_work() && run.stopped.is_some() =>
+            if !operator.is_alive() && run.stopped.is_some() =>
         {
-            run.stopped.as_ref().map_or("Stopped", stop_word)
+            run.stopped.as_ref().map_or("Stopped", stop_reason_name)
         }
         Stage::Pausing { .. } => "Pausing",
         Stage::Analyzing { .. } => "Analyzing",
@@ -335,26 +338,26 @@ pub fn state_word(run: &Run, operator: &Operator) -> &'static str {
     }
 }
 
-pub const fn ending_word(ending: &Ending) -> &'static str {
+pub const fn outcome_name(ending: &RunOutcome) -> &'static str {
     match ending {
-        Ending::ValidatedWithoutPersistence => "ValidatedWithoutPersistence",
-        Ending::ValidatedAwaitingPersistence => "ValidatedAwaitingPersistence",
-        Ending::Persisted => "Persisted",
-        Ending::RolledBack { .. } => "RolledBack",
-        Ending::RollbackIncomplete { .. } => "RollbackIncomplete",
-        Ending::Aborted { .. } => "Aborted",
-        Ending::Superseded { .. } => "Superseded",
+        RunOutcome::ValidatedWithoutPersistence => "ValidatedWithoutPersistence",
+        RunOutcome::ValidatedAwaitingPersistence => "ValidatedAwaitingPersistence",
+        RunOutcome::Persisted => "Persisted",
+        RunOutcome::RolledBack { .. } => "RolledBack",
+        RunOutcome::RollbackIncomplete { .. } => "RollbackIncomplete",
+        RunOutcome::Aborted { .. } => "Aborted",
+        RunOutcome::Superseded { .. } => "Superseded",
     }
 }
 
-const fn stop_word(stop: &Stop) -> &'static str {
+const fn stop_reason_name(stop: &StopReason) -> &'static str {
     match stop {
-        Stop::Interrupted { .. } => "Interrupted",
-        Stop::TimedOut => "TimedOut",
-        Stop::Inconclusive { .. } => "Inconclusive",
-        Stop::SupersedeWished { .. } => "SupersedeWished",
-        Stop::LostLock { .. } => "LostLock",
-        Stop::Refused { .. } => "Refused",
+        StopReason::Interrupted { .. } => "Interrupted",
+        StopReason::TimedOut => "TimedOut",
+        StopReason::Inconclusive { .. } => "Inconclusive",
+        StopReason::SupersedeRequested { .. } => "SupersedeWished",
+        StopReason::LostLease { .. } => "LostLock",
+        StopReason::Refused { .. } => "Refused",
     }
 }
 
@@ -368,12 +371,12 @@ pub fn step_of(run: &Run) -> Option<usize> {
     }
 }
 
-/// When the run entered the state that `state_word` reports.
-pub fn state_since(run: &Run, operator: &Operator) -> Timestamp {
+/// When the run entered the state that `state_name` reports.
+pub fn state_since(run: &Run, operator: &LeaseHolder) -> Timestamp {
     match &run.stage {
         // The stop is the process's last entry.
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
-            if !operator.is_at_work() && run.stopped.is_some() =>
+            if !operator.is_alive() && run.stopped.is_some() =>
         {
             run.last_entry_at
         }
@@ -399,7 +402,7 @@ pub fn command(verb: &str, workload: &WorkloadRef) -> String {
 }
 
 /// The verb that persists values which exist only on the running pods.
-pub const fn verb_to_keep(workload: &WorkloadRef, delivery: Option<Delivery>) -> &'static str {
+pub const fn persist_verb(workload: &WorkloadRef, delivery: Option<ManagedBy>) -> &'static str {
     match (workload.kind, delivery) {
         // A ReplicaSet does not roll out template changes, so only a manifest can persist the values.
         (WorkloadKind::ReplicaSet, _) => "export",
@@ -408,33 +411,35 @@ pub const fn verb_to_keep(workload: &WorkloadRef, delivery: Option<Delivery>) ->
     }
 }
 
-/// The suggested next verbs, most likely first. `delivery` is the tool that manages the manifest, if known.
+/// The suggested next verbs, most likely first. `managed_by` is the tool that manages the manifest, if known.
 pub fn next_verbs(
     workload: &WorkloadRef,
-    delivery: Option<Delivery>,
+    delivery: Option<ManagedBy>,
     run: &Run,
-    operator: &Operator,
+    operator: &LeaseHolder,
 ) -> Vec<&'static str> {
     let verbs: &[&str] = match &run.stage {
-        Stage::Ended { ending, .. } => match ending {
-            Ending::ValidatedWithoutPersistence => &[verb_to_keep(workload, delivery), "rollback"],
-            Ending::RollbackIncomplete { .. } => &["rollback"],
-            Ending::ValidatedAwaitingPersistence => &["persist status", "rollback"],
-            Ending::Persisted => match &run.adoption {
+        Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence => &[persist_verb(workload, delivery), "rollback"],
+            RunOutcome::RollbackIncomplete { .. } => &["rollback"],
+            RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],
+            RunOutcome::Persisted => match &run.adoption {
                 None => &["persist status"],
                 // The manifest has the values.
-                Some(Progress::Over(adoption)) if adoption.until.is_some() => &["history", "rollback"],
+                Some(AdoptionState::Finished(adoption)) if adoption.manifest_deadline.is_some() => {
+                    &["history", "rollback"]
+                }
                 Some(_) => &["commit", "rollback"],
             },
-            Ending::Aborted { .. } => &["rollback", "history"],
-            Ending::RolledBack { .. } | Ending::Superseded { .. } => &["history"],
+            RunOutcome::Aborted { .. } => &["rollback", "history"],
+            RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => &["history"],
         },
         Stage::Stepping { .. }
         | Stage::Pausing { .. }
         | Stage::Analyzing { .. }
         | Stage::Persisting { .. }
         | Stage::RollingBack { .. }
-            if operator.may_be_at_work() =>
+            if operator.may_be_alive() =>
         {
             &["status -w"]
         }

@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use super::journal::{Record, RunStarted, Stage};
 use super::lock::operator_of;
 use super::pod::PodView;
-use super::resources::{ContainerResources, Resources, carries};
-use super::status::{Operator, command};
+use super::resources::{ContainerResources, Resources, contains_values};
+use super::status::{LeaseHolder, command};
 use super::workload::WorkloadView;
 
 /// The run whose values the pods should have: the active run unless it is rolling back, or else the last validated one.
-pub fn meant(record: &Record) -> Option<&RunStarted> {
+pub fn effective_run(record: &Record) -> Option<&RunStarted> {
     let unfinished = record.run.as_ref().filter(|run| match run.stage {
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
         Stage::RollingBack { .. } | Stage::Ended { .. } => false,
@@ -20,12 +20,16 @@ pub fn meant(record: &Record) -> Option<&RunStarted> {
 
 /// Describes the values that replacement pods get instead of the target, such as `app: requests.memory 32Mi, no
 /// limits.cpu`. `None` if they get the target.
-pub fn born_without(workload: &WorkloadView, record: &Record, target: &ContainerResources) -> Option<String> {
+pub fn replacement_differences(
+    workload: &WorkloadView,
+    record: &Record,
+    target: &ContainerResources,
+) -> Option<String> {
     let mut new_pod = workload.template.clone();
-    for (name, given) in record.given_to_new_pods().into_iter().flatten() {
+    for (name, given) in record.new_pod_overrides().into_iter().flatten() {
         new_pod.entry(name.clone()).and_modify(|block| *block = block.overlaid(given));
     }
-    if carries(&new_pod, target) {
+    if contains_values(&new_pod, target) {
         return None;
     }
     let mut out = String::new();
@@ -34,30 +38,30 @@ pub fn born_without(workload: &WorkloadView, record: &Record, target: &Container
         let changes = wanted.changes_from(&has);
         if !changes.is_empty() {
             let gap = if out.is_empty() { "" } else { "; " };
-            let _ = write!(out, "{gap}{name}: {}", instead(&changes, &has));
+            let _ = write!(out, "{gap}{name}: {}", describe_differences(&changes, &has));
         }
     }
     Some(out)
 }
 
-fn instead(changes: &Resources, has: &Resources) -> String {
+fn describe_differences(changes: &Resources, has: &Resources) -> String {
     let word = |(key, _)| match has.get(key) {
-        Some(value) => format!("{key} {}", key.show(value)),
+        Some(value) => format!("{key} {}", key.display(value)),
         None => format!("no {key}"),
     };
     changes.present().map(word).collect::<Vec<_>>().join(", ")
 }
 
-fn has(pod: &PodView, target: &ContainerResources) -> bool {
+fn is_at_target(pod: &PodView, target: &ContainerResources) -> bool {
     let one = super::eviction::objects::Target { name: pod.name.clone(), uid: pod.uid.clone() };
     super::eviction::choice::off_target(vec![one], std::slice::from_ref(pod), target).is_empty()
 }
 
 /// The warnings to show before evicting these pods.
-pub fn warnings(workload: &WorkloadView, record: &Record, operator: &Operator, pods: &[PodView]) -> Vec<String> {
+pub fn warnings(workload: &WorkloadView, record: &Record, operator: &LeaseHolder, pods: &[PodView]) -> Vec<String> {
     let reference = &workload.reference;
     let mut out = Vec::new();
-    if let (Some(run), Operator::Held { identity, silent: None, .. }) = (record.active(), operator) {
+    if let (Some(run), LeaseHolder::Held { identity, expired_age: None, .. }) = (record.active(), operator) {
         let who = operator_of(identity);
         out.push(format!(
             "Run {} by {who} is active on {reference} and must wait for the replacement pods.",
@@ -65,10 +69,10 @@ pub fn warnings(workload: &WorkloadView, record: &Record, operator: &Operator, p
         ));
     }
     // Pods that were replaced or changed since then have no values to lose.
-    let has_values = |started: &&RunStarted| pods.iter().any(|pod| has(pod, &started.target));
-    let Some(started) = meant(record).filter(has_values) else { return out };
-    let Some(new_pod) = born_without(workload, record, &started.target) else { return out };
-    let lost = match (record.active(), operator.is_at_work()) {
+    let has_values = |started: &&RunStarted| pods.iter().any(|pod| is_at_target(pod, &started.target));
+    let Some(started) = effective_run(record).filter(has_values) else { return out };
+    let Some(new_pod) = replacement_differences(workload, record, &started.target) else { return out };
+    let lost = match (record.active(), operator.is_alive()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
         (Some(_), false) => {
             let resume = command("resume", reference);

@@ -6,15 +6,15 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
-use crate::core::journal::{Append, Entry, Folded, SCHEMA};
+use crate::core::journal::{Append, CompactedHistory, Entry, SCHEMA};
 use crate::core::persist::Persist;
 use crate::core::policy::Policy;
 use crate::core::revision::Revision;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::Ending;
+use crate::core::rollout::outcome::RunOutcome;
 use crate::core::testing::{containers, pod, run_started, workload};
 
-const fn ended(ending: Ending) -> Entry {
+const fn ended(ending: RunOutcome) -> Entry {
     Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() }
 }
 
@@ -30,17 +30,17 @@ fn started(run: u32, values: &str, persist: Persist) -> Entry {
 
 fn record(entries: Vec<Entry>) -> Record {
     let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };
-    Record::fold(Folded::default(), [append]).unwrap()
+    Record::replay(CompactedHistory::default(), [append]).unwrap()
 }
 
-fn held(silent: Option<Duration>) -> Operator {
-    Operator::Held { identity: "ana@laptop:17:ab".into(), since: None, renewed: None, silent }
+fn held(expired_age: Option<Duration>) -> LeaseHolder {
+    LeaseHolder::Held { identity: "ana@laptop:17:ab".into(), since: None, renewed: None, expired_age }
 }
 
-const VALIDATED: Ending = Ending::ValidatedWithoutPersistence;
+const VALIDATED: RunOutcome = RunOutcome::ValidatedWithoutPersistence;
 
-fn undone() -> Ending {
-    Ending::RolledBack { cause: Cause::WorkloadGone { message: String::new() } }
+fn undone() -> RunOutcome {
+    RunOutcome::RolledBack { cause: Cause::WorkloadGone { message: String::new() } }
 }
 
 #[rstest]
@@ -53,7 +53,7 @@ fn undone() -> Ending {
     Some(1)
 )]
 fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] want: Option<u32>) {
-    assert_eq!(meant(&record(entries)).map(|run| run.run), want);
+    assert_eq!(effective_run(&record(entries)).map(|run| run.run), want);
 }
 
 #[rstest]
@@ -61,12 +61,12 @@ fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] want:
     "requests.memory=32Mi",
     Persist::None,
     true,
-    Operator::Nobody,
+    LeaseHolder::Vacant,
     "The template of deployment/api has app: requests.memory 32Mi, no \
     limits.cpu: replacement pods lose the validated values of run 1. `kubectl kapr export deployment/api -n shop` keeps them."
 )]
-#[case::carried("requests.memory=64Mi,limits.cpu=1", Persist::None, true, Operator::Nobody, "")]
-#[case::given("requests.memory=32Mi", Persist::Pods, true, Operator::Nobody, "")]
+#[case::carried("requests.memory=64Mi,limits.cpu=1", Persist::None, true, LeaseHolder::Vacant, "")]
+#[case::given("requests.memory=32Mi", Persist::Pods, true, LeaseHolder::Vacant, "")]
 #[case::interrupted(
     "requests.memory=32Mi,limits.cpu=1",
     Persist::None,
@@ -89,13 +89,13 @@ fn warning_text(
     #[case] template: &str,
     #[case] persist: Persist,
     #[case] is_over: bool,
-    #[case] operator: Operator,
+    #[case] operator: LeaseHolder,
     #[case] want: &str,
 ) {
     let mut entries = vec![started(1, "requests.memory=64Mi,limits.cpu=1", persist)];
     if is_over {
         let waits = persist == Persist::Pods;
-        entries.push(ended(if waits { Ending::ValidatedAwaitingPersistence } else { VALIDATED }));
+        entries.push(ended(if waits { RunOutcome::ValidatedAwaitingPersistence } else { VALIDATED }));
     }
     let pods = [pod(&[("app", "requests.memory=64Mi,limits.cpu=1")])];
     assert_eq!(warnings(&workload(template), &record(entries), &operator, &pods).join(" "), want);
@@ -105,6 +105,7 @@ fn warning_text(
 fn pods_without_the_values_of_the_run_lose_nothing() {
     let record = record(vec![started(1, "requests.memory=80Mi", Persist::None), ended(VALIDATED)]);
     let [newer, proven] = ["requests.memory=96Mi", "requests.memory=80Mi"].map(|values| pod(&[("app", values)]));
-    let said = |pods: &[PodView]| warnings(&workload("requests.memory=96Mi"), &record, &Operator::Nobody, pods).len();
-    assert_eq!([said(&[]), said(std::slice::from_ref(&newer)), said(&[newer, proven])], [0, 0, 1]);
+    let output =
+        |pods: &[PodView]| warnings(&workload("requests.memory=96Mi"), &record, &LeaseHolder::Vacant, pods).len();
+    assert_eq!([output(&[]), output(std::slice::from_ref(&newer)), output(&[newer, proven])], [0, 0, 1]);
 }

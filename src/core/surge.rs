@@ -2,43 +2,44 @@
 
 use serde_json::Value;
 
-use super::before::Facts;
+use super::before::PreflightReport;
 use super::preemption::may_preempt;
-use super::resources::{Amounts, Key};
-use super::room::{Change, NodeRoom};
+use super::resources::{Amounts, ResourceKey};
+use super::room::{NodeCapacity, PodResize};
 use super::workload::WorkloadKind;
 
 /// In a cluster with more nodes than this, the check is skipped.
 pub const MAX_NODES: u32 = 50;
 
-impl Facts {
+impl PreflightReport {
     /// A resized pod that the workload's own nodes cannot hold a copy of, so that the other nodes have to be read. `None` if the plan
     /// already reports a shortage, or if the cluster can add or free capacity.
-    pub fn surge_candidate(&self) -> Option<Change> {
+    pub fn surge_candidate(&self) -> Option<PodResize> {
         let changes = self.plan.changes();
         let pod = changes.iter().find(|pod| pod.grows() && !may_preempt(pod))?;
         let adds_pods = !matches!(self.workload.reference.kind, WorkloadKind::DaemonSet | WorkloadKind::Job);
-        let adds_nodes = self.node_scaler.is_some() || self.nodes.iter().any(|node| node.scaler.is_some());
+        let adds_nodes = self.node_autoscaler.is_some() || self.nodes.iter().any(|node| node.autoscaler.is_some());
         let is_relevant = adds_pods && !adds_nodes && !self.nodes.is_empty() && self.shortages().is_empty();
         (is_relevant && !self.nodes.iter().any(|node| fits(pod, &changes, node))).then(|| pod.clone())
     }
 }
 
 /// Whether the node can hold a copy of `pod` after the changes.
-fn fits(pod: &Change, changes: &[Change], node: &NodeRoom) -> bool {
+fn fits(pod: &PodResize, changes: &[PodResize], node: &NodeCapacity) -> bool {
     let resized = changes.iter().filter(|change| change.node.as_ref() == Some(&node.name));
     let requested =
-        node.tenants.iter().fold(pod.counts.after.requests, |sum, pod| sum.with(pod.asks, u64::saturating_add));
-    let Amounts { cpu, memory } = resized.fold(requested, |sum, Change { counts, .. }| {
-        sum.with(counts.after.requests, u64::saturating_add).with(counts.before.requests, u64::saturating_sub)
+        node.pods.iter().fold(pod.effective.after.requests, |sum, pod| sum.combine(pod.requests, u64::saturating_add));
+    let Amounts { cpu, memory } = resized.fold(requested, |sum, PodResize { effective, .. }| {
+        sum.combine(effective.after.requests, u64::saturating_add)
+            .combine(effective.before.requests, u64::saturating_sub)
     });
     cpu <= node.allocatable.cpu.or(cpu) && memory <= node.allocatable.memory.or(memory)
 }
 
 /// The warning, if none of `nodes` can hold a copy of `pod`.
-pub fn warning(pod: &Change, changes: &[Change], nodes: &[NodeRoom]) -> Option<String> {
-    let requests = pod.counts.after.present().filter(|(key, _)| !Key::is_limit(*key));
-    let requests = requests.map(|(key, value)| format!("{key} {}", key.show(value))).collect::<Vec<_>>().join(", ");
+pub fn warning(pod: &PodResize, changes: &[PodResize], nodes: &[NodeCapacity]) -> Option<String> {
+    let requests = pod.effective.after.present().filter(|(key, _)| !ResourceKey::is_limit(*key));
+    let requests = requests.map(|(key, value)| format!("{key} {}", key.display(value))).collect::<Vec<_>>().join(", ");
     (!nodes.iter().any(|node| fits(pod, changes, node))).then(|| {
         format!(
             "after the resize, no node has capacity for one more pod with {requests}: once the template has these values, a \

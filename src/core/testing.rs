@@ -4,25 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::before::{Decided, Facts};
+use super::before::{PreflightReport, RunSpec};
 use super::journal::{Record, RunStarted};
 use super::plan::plan;
 use super::pod::{
-    ContainerRole, ContainerState, ContainerView, Fractions, PodPhase, PodUid, PodView, QosClass, RestartsOn,
+    ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
 use super::policy::Policy;
 use super::quantity::{Bytes, Millicores};
-use super::resources::{ContainerResources, Key, Resources};
+use super::resources::{ContainerResources, ResourceKey, Resources};
 use super::revision::Revision;
-use super::scaler::{Scaler, Share};
-use super::workload::{Rival, WorkloadKind, WorkloadRef, WorkloadView};
+use super::scaler::{Hpa, UtilizationTarget};
+use super::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
 pub fn block(text: &str) -> Resources {
     let mut out = Resources::default();
     for part in text.split(',').filter(|part| !part.is_empty()) {
         let (path, value) = part.split_once('=').unwrap();
-        let key = Key::ALL.into_iter().find(|key| key.path() == path).unwrap();
+        let key = ResourceKey::ALL.into_iter().find(|key| key.path() == path).unwrap();
         let value =
             if key.is_cpu() { Millicores::parse(value).unwrap().get() } else { Bytes::parse(value).unwrap().get() };
         out.set(key, Some(value));
@@ -39,7 +39,7 @@ pub fn containers(list: &[(&str, &str)]) -> ContainerResources {
 pub fn any_block() -> impl Strategy<Value = Resources> {
     proptest::array::uniform4(proptest::option::of(0u64..4)).prop_map(|values| {
         let mut out = Resources::default();
-        for (key, value) in Key::ALL.into_iter().zip(values) {
+        for (key, value) in ResourceKey::ALL.into_iter().zip(values) {
             out.set(key, value);
         }
         out
@@ -55,11 +55,11 @@ pub fn container(desired: Resources) -> ContainerView {
         allocated: Some(desired.requests),
         actual: Some(desired),
         restarts_on: RestartsOn::default(),
-        fractions: Fractions::default(),
+        fractions: FractionalBytes::default(),
         is_boosted: false,
         restart_count: 0,
         state: ContainerState::Running { since: None, ready: true },
-        last_end: None,
+        previous_termination: None,
     }
 }
 
@@ -77,8 +77,8 @@ pub fn run_started() -> RunStarted {
         supersedes: None,
         metrics: None,
         history: Vec::new(),
-        whole_pods: false,
-        program: "0".into(),
+        has_pod_level_resources: false,
+        version: "0".into(),
     }
 }
 
@@ -90,17 +90,17 @@ pub fn workload(template: &str) -> WorkloadView {
         terminating: false,
         replicas: 1,
         template: containers(&[("app", template)]),
-        own: Resources::default(),
-        carries: None,
+        pod_level: Resources::default(),
+        revision_annotation: None,
         template_hash: None,
         pod_owners: BTreeSet::from(["rs-uid".to_owned()]),
         selector: String::new(),
         pod_labels: BTreeMap::new(),
-        rivals: Vec::new(),
-        relatives: Vec::new(),
+        conflicting_controllers: Vec::new(),
+        related: Vec::new(),
         stale_hash: None,
         is_paused: false,
-        delivery: None,
+        managed_by: None,
     }
 }
 
@@ -121,8 +121,8 @@ pub fn pod(list: &[(&str, &str)]) -> PodView {
         terminating: false,
         qos: QosClass::BestEffort,
         preempts_below: None,
-        oddity: None,
-        own: Resources::default(),
+        unresizable: None,
+        pod_level: Resources::default(),
         ready_since: Some(jiff::Timestamp::UNIX_EPOCH),
         resize_pending: None,
         resize_in_progress: None,
@@ -134,9 +134,9 @@ pub fn pod(list: &[(&str, &str)]) -> PodView {
 }
 
 /// A recommendation with default settings. Names are not validated.
-pub fn decided(workload: &WorkloadRef, target: &ContainerResources) -> Decided {
+pub fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> RunSpec {
     let recommendation = serde_json::json!({"workload": workload, "containers": target});
-    Decided {
+    RunSpec {
         recommendation: serde_json::from_value(recommendation).unwrap(),
         policy: Policy::default(),
         origin: "--set".into(),
@@ -144,30 +144,35 @@ pub fn decided(workload: &WorkloadRef, target: &ContainerResources) -> Decided {
 }
 
 /// A preflight report with only the pod plan, on 1.37.
-pub fn facts(workload: WorkloadView, pods: &[PodView], decided: &Decided) -> Facts {
-    Facts {
-        plan: plan(&workload, pods, decided.recommendation.containers(), &decided.policy, 37),
+pub fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &RunSpec) -> PreflightReport {
+    PreflightReport {
+        plan: plan(&workload, pods, spec.recommendation.containers(), &spec.policy, 37),
         workload,
         record: Record::default(),
-        answers: Vec::new(),
+        dry_runs: Vec::new(),
         nodes: Vec::new(),
         quotas: Vec::new(),
         runtimes: Vec::new(),
         oversized_volumes: BTreeSet::new(),
         surge_warning: None,
-        node_scaler: None,
+        node_autoscaler: None,
         server_minor: 37,
-        lacks: Vec::new(),
-        past: Vec::new(),
-        next_pods: None,
-        safety: super::evidence::preflight::Safety::default(),
+        missing_permissions: Vec::new(),
+        usage_history: Vec::new(),
+        persist: None,
+        safety: super::evidence::preflight::SafetyChecks::default(),
         metrics: Ok(None),
         warnings: Vec::new(),
     }
 }
 
 /// An HPA that targets 80% utilization of these requests.
-pub fn scaler(name: &str, keys: &[Key]) -> Rival {
-    let share = |key: &Key| Share { key: *key, container: None, percent: 80, used: None };
-    Rival::Hpa(Scaler { name: name.to_owned(), shares: keys.iter().map(share).collect(), ..Scaler::default() })
+pub fn hpa_on(name: &str, keys: &[ResourceKey]) -> ConflictingController {
+    let share =
+        |key: &ResourceKey| UtilizationTarget { key: *key, container: None, percent: 80, current_percent: None };
+    ConflictingController::Hpa(Hpa {
+        name: name.to_owned(),
+        targets: keys.iter().map(share).collect(),
+        ..Hpa::default()
+    })
 }

@@ -20,13 +20,13 @@ pub fn after(at: Timestamp, wait: Duration) -> Timestamp {
 ///
 /// Stored as nanoseconds (enough for 292 years), because 10,000 pods hold and compare several each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Steady(i64);
+pub struct ConnectedInstant(i64);
 
 fn nanoseconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
-impl Steady {
+impl ConnectedInstant {
     /// The instant after this much connected time.
     pub fn after_start(seen: Duration) -> Self {
         Self(nanoseconds(seen))
@@ -43,13 +43,13 @@ impl Steady {
     }
 
     /// Converts to wall-clock time, given that `now` corresponds to `wall`.
-    pub fn on(self, now: Self, wall: Timestamp) -> Timestamp {
+    pub fn to_wall_time(self, now: Self, wall: Timestamp) -> Timestamp {
         let away = SignedDuration::from_nanos(self.0.saturating_sub(now.0));
         wall.checked_add(away).unwrap_or(Timestamp::MAX)
     }
 }
 
-impl Add<Duration> for Steady {
+impl Add<Duration> for ConnectedInstant {
     type Output = Self;
 
     fn add(self, wait: Duration) -> Self {
@@ -59,23 +59,23 @@ impl Add<Duration> for Steady {
 
 /// Checks deadlines and remembers the earliest pending one, so that no separate timer list is needed.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    now: Steady,
-    next: Option<Steady>,
+pub struct Deadlines {
+    now: ConnectedInstant,
+    next: Option<ConnectedInstant>,
 }
 
-impl Limits {
-    pub const fn at(now: Steady) -> Self {
+impl Deadlines {
+    pub const fn at(now: ConnectedInstant) -> Self {
         Self { now, next: None }
     }
 
     /// Whether `length` has elapsed since `since`.
-    pub fn over(&mut self, since: Steady, length: Duration) -> bool {
+    pub fn has_elapsed(&mut self, since: ConnectedInstant, length: Duration) -> bool {
         self.reached(since + length)
     }
 
     /// Whether the deadline has been reached.
-    pub fn reached(&mut self, at: Steady) -> bool {
+    pub fn reached(&mut self, at: ConnectedInstant) -> bool {
         let reached = at <= self.now;
         if !reached {
             self.next = Some(self.next.map_or(at, |next| next.min(at)));
@@ -84,7 +84,7 @@ impl Limits {
     }
 
     /// The earliest checked deadline that has not been reached.
-    pub const fn next(&self) -> Option<Steady> {
+    pub const fn next(&self) -> Option<ConnectedInstant> {
         self.next
     }
 }

@@ -5,10 +5,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::persist::{Delivery, Owner};
+use super::persist::{ManagedBy, OperatorOwner};
 use super::pod::PodView;
-use super::resources::{ContainerResources, Resources, carries};
-use super::scaler::Scaler;
+use super::resources::{ContainerResources, Resources, contains_values};
+use super::scaler::Hpa;
 
 /// The kinds whose pods can be resized in place.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ impl WorkloadKind {
     pub const API_VERSION: &'static str = "apps/v1";
 
     /// Parses a manifest's `kind`.
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_kind(name: &str) -> Option<Self> {
         Self::ALL.into_iter().chain([Self::Job, Self::Rollout]).find(|kind| kind.name() == name)
     }
 
@@ -139,9 +139,9 @@ pub struct WorkloadView {
     /// Requests and limits of the template's containers and sidecars.
     pub template: ContainerResources,
     /// The template's pod-level resources (`spec.resources`).
-    pub own: Resources,
+    pub pod_level: Resources,
     /// The template's `kapr.dev/revision` annotation.
-    pub carries: Option<String>,
+    pub revision_annotation: Option<String>,
     /// The hash label value of pods of the current template (`pod-template-hash`, `controller-revision-hash`).
     /// `None` if unknown.
     pub template_hash: Option<String>,
@@ -152,22 +152,22 @@ pub struct WorkloadView {
     /// The template's pod labels, for matching `PodDisruptionBudget`s.
     pub pod_labels: BTreeMap<String, String>,
     /// Other controllers that act on the same resources. Loaded only on request.
-    pub rivals: Vec<Rival>,
+    pub conflicting_controllers: Vec<ConflictingController>,
     /// Workloads that share its pods: a Deployment's non-empty ReplicaSets, or a ReplicaSet's Deployment.
-    pub relatives: Vec<Relative>,
+    pub related: Vec<RelatedWorkload>,
     /// Set for an Argo Rollout whose edited stable ReplicaSet is still selected by the hash of its old template: the
     /// `status.collisionCount` that retires that hash.
     pub stale_hash: Option<i64>,
     /// New pods may come from an older template: a paused Deployment, or a StatefulSet with a `partition`.
     pub is_paused: bool,
     /// The tool that manages its manifest, such as Flux, Argo CD or Helm.
-    pub delivery: Option<Delivery>,
+    pub managed_by: Option<ManagedBy>,
 }
 
 impl WorkloadView {
     /// Whether new pods get every target value.
     pub fn new_pods_have(&self, target: &ContainerResources) -> bool {
-        !self.is_paused && carries(&self.template, target)
+        !self.is_paused && contains_values(&self.template, target)
     }
 
     /// Whether the workload owns the pod. The selector may also match other pods.
@@ -178,7 +178,7 @@ impl WorkloadView {
 
 /// A workload that shares pods with another one.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Relative {
+pub struct RelatedWorkload {
     pub reference: WorkloadRef,
     pub uid: String,
 }
@@ -186,11 +186,11 @@ pub struct Relative {
 /// Another controller that acts on the resources of the same pods.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Rival {
+pub enum ConflictingController {
     /// An HPA that scales on utilization, so changing requests shifts its targets.
-    Hpa(Scaler),
+    Hpa(Hpa),
     /// A VerticalPodAutoscaler that updates pods by itself.
     Vpa { name: String, mode: String },
     /// The workload's owner.
-    Owner(Owner),
+    Owner(OperatorOwner),
 }

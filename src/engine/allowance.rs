@@ -4,68 +4,75 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::core::rollout::observation::Budget;
+use crate::core::rollout::observation::DisruptionBudget;
 
 /// How long a cached value is valid.
-const TRUE_FOR: Duration = Duration::from_secs(2);
+const CACHE_TTL: Duration = Duration::from_secs(2);
 
 /// How long the disruption controller may take to count an unavailable pod.
-const SETTLES: Duration = Duration::from_secs(2);
+const CONTROLLER_LAG: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(super) struct Allowance {
-    known: Budget,
+pub(super) struct PdbCache {
+    cached: DisruptionBudget,
     /// When the cached value was requested.
-    at: Instant,
+    requested_at: Instant,
     /// The times of recent and imminent disruptions.
-    falls: Vec<Instant>,
-    asking: bool,
+    disruptions: Vec<Instant>,
+    in_flight: bool,
     /// The earliest retry after a failed read.
-    again: Instant,
+    retry_at: Instant,
 }
 
-impl Allowance {
+impl PdbCache {
     pub(super) fn new() -> Self {
         let now = Instant::now();
-        Self { known: Budget::Unknown, at: now, falls: Vec::new(), asking: false, again: now }
+        Self {
+            cached: DisruptionBudget::Unknown,
+            requested_at: now,
+            disruptions: Vec::new(),
+            in_flight: false,
+            retry_at: now,
+        }
     }
 
     /// Records that these pods became unavailable, or are about to.
-    pub(super) fn shake(&mut self, pods: usize) {
-        self.falls.retain(|fall| fall.elapsed() < SETTLES + TRUE_FOR);
-        self.falls.extend(std::iter::repeat_n(Instant::now(), pods));
+    pub(super) fn record_disruptions(&mut self, pods: usize) {
+        self.disruptions.retain(|fall| fall.elapsed() < CONTROLLER_LAG + CACHE_TTL);
+        self.disruptions.extend(std::iter::repeat_n(Instant::now(), pods));
     }
 
     /// Whether to start a read now. If so, it counts as in flight.
-    pub(super) fn asks(&mut self) -> bool {
-        let asks = !self.asking && Instant::now() >= self.again && !self.is_true();
-        self.asking |= asks;
+    pub(super) fn try_start_read(&mut self) -> bool {
+        let asks = !self.in_flight && Instant::now() >= self.retry_at && !self.is_fresh();
+        self.in_flight |= asks;
         asks
     }
 
     /// Stores the result of a read; `None` if it failed.
-    pub(super) fn note(&mut self, asked: Instant, budget: Option<Budget>) {
-        self.asking = false;
+    pub(super) fn store(&mut self, asked: Instant, budget: Option<DisruptionBudget>) {
+        self.in_flight = false;
         match budget {
-            Some(budget) => (self.known, self.at) = (budget, asked),
-            None => self.again = Instant::now() + TRUE_FOR,
+            Some(budget) => (self.cached, self.requested_at) = (budget, asked),
+            None => self.retry_at = Instant::now() + CACHE_TTL,
         }
     }
 
-    fn is_true(&self) -> bool {
-        self.known != Budget::Unknown && self.at.elapsed() < TRUE_FOR
+    fn is_fresh(&self) -> bool {
+        self.cached != DisruptionBudget::Unknown && self.requested_at.elapsed() < CACHE_TTL
     }
 
-    pub(super) fn now(&self) -> Budget {
-        match &self.known {
-            Budget::Limited { name, allowed } => {
+    pub(super) fn current(&self) -> DisruptionBudget {
+        match &self.cached {
+            DisruptionBudget::Limited { name, allowed } => {
                 // The controller may not have counted these disruptions at the time of the read.
-                let uncounted = self.falls.iter().filter(|fall| **fall + SETTLES > self.at).count();
-                let allowed = if self.is_true() { allowed.saturating_sub(uncounted) } else { 0 };
-                Budget::Limited { name: name.clone(), allowed }
+                let uncounted =
+                    self.disruptions.iter().filter(|fall| **fall + CONTROLLER_LAG > self.requested_at).count();
+                let allowed = if self.is_fresh() { allowed.saturating_sub(uncounted) } else { 0 };
+                DisruptionBudget::Limited { name: name.clone(), allowed }
             }
-            known if self.is_true() => known.clone(),
-            _ => Budget::Unknown,
+            known if self.is_fresh() => known.clone(),
+            _ => DisruptionBudget::Unknown,
         }
     }
 }
@@ -74,8 +81,8 @@ impl Allowance {
 mod tests {
     use super::*;
 
-    fn limited(allowed: usize) -> Budget {
-        Budget::Limited { name: "web".into(), allowed }
+    fn limited(allowed: usize) -> DisruptionBudget {
+        DisruptionBudget::Limited { name: "web".into(), allowed }
     }
 
     async fn later(seconds: u64) {
@@ -84,30 +91,30 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn disruptions_are_subtracted_until_the_controller_counts_them() {
-        let mut allowance = Allowance::new();
-        assert!(allowance.asks() && !allowance.asks());
-        allowance.note(Instant::now(), Some(limited(2)));
-        assert_eq!((allowance.now(), allowance.asks()), (limited(2), false));
-        allowance.shake(1);
-        assert_eq!(allowance.now(), limited(1));
+        let mut allowance = PdbCache::new();
+        assert!(allowance.try_start_read() && !allowance.try_start_read());
+        allowance.store(Instant::now(), Some(limited(2)));
+        assert_eq!((allowance.current(), allowance.try_start_read()), (limited(2), false));
+        allowance.record_disruptions(1);
+        assert_eq!(allowance.current(), limited(1));
         later(1).await;
-        allowance.note(Instant::now(), Some(limited(2)));
-        assert_eq!(allowance.now(), limited(1), "read before the controller caught up");
+        allowance.store(Instant::now(), Some(limited(2)));
+        assert_eq!(allowance.current(), limited(1), "read before the controller caught up");
         later(2).await;
-        assert_eq!((allowance.now(), allowance.asks()), (limited(0), true));
-        allowance.note(Instant::now(), Some(limited(1)));
-        assert_eq!(allowance.now(), limited(1));
+        assert_eq!((allowance.current(), allowance.try_start_read()), (limited(0), true));
+        allowance.store(Instant::now(), Some(limited(1)));
+        assert_eq!(allowance.current(), limited(1));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_cached_value_expires() {
-        let mut allowance = Allowance::new();
-        allowance.note(Instant::now(), Some(Budget::Unlimited));
-        allowance.shake(1);
-        assert_eq!(allowance.now(), Budget::Unlimited);
+        let mut allowance = PdbCache::new();
+        allowance.store(Instant::now(), Some(DisruptionBudget::Unlimited));
+        allowance.record_disruptions(1);
+        assert_eq!(allowance.current(), DisruptionBudget::Unlimited);
         later(2).await;
-        assert_eq!((allowance.now(), allowance.asks()), (Budget::Unknown, true));
-        allowance.note(Instant::now(), None);
-        assert!(!allowance.asks(), "a failed read is not retried immediately");
+        assert_eq!((allowance.current(), allowance.try_start_read()), (DisruptionBudget::Unknown, true));
+        allowance.store(Instant::now(), None);
+        assert!(!allowance.try_start_read(), "a failed read is not retried immediately");
     }
 }

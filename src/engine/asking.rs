@@ -2,26 +2,27 @@
 
 use futures::future::join_all;
 
-use crate::core::analysis::evaluator::Question;
-use crate::core::analysis::series::Answer;
-use crate::core::rollout::observation::{Measured, NotMeasured};
+use crate::core::analysis::evaluator::QuerySet;
+use crate::core::analysis::series::QueryResult;
+use crate::core::rollout::observation::{CompletedQuery, QueryFailure};
 use crate::metrics::Metrics;
 
 /// Runs the queries concurrently and returns the results in the same order.
-pub async fn measure(metrics: Option<&dyn Metrics>, questions: Vec<Question>) -> Vec<Measured> {
-    join_all(questions.into_iter().map(|question| one(metrics, question))).await
+pub async fn measure(metrics: Option<&dyn Metrics>, questions: Vec<QuerySet>) -> Vec<CompletedQuery> {
+    join_all(questions.into_iter().map(|question| run_query_set(metrics, question))).await
 }
 
-async fn one(metrics: Option<&dyn Metrics>, question: Question) -> Measured {
+async fn run_query_set(metrics: Option<&dyn Metrics>, query: QuerySet) -> CompletedQuery {
     // This evaluator reads only pod status.
-    if question.queries.is_empty() {
-        return Measured { question, answer: Ok(Answer::default()) };
+    if query.queries.is_empty() {
+        return CompletedQuery { query, response: Ok(QueryResult::default()) };
     }
     let Some(metrics) = metrics else {
         let message = "no Prometheus specified: use --prometheus-url or --prometheus-service".to_owned();
-        return Measured { question, answer: Err(NotMeasured { message, lasting: true }) };
+        return CompletedQuery { query, response: Err(QueryFailure { message, is_permanent: true }) };
     };
-    let answer = metrics.ask_all(&question.queries, question.at).await;
-    let answer = answer.map_err(|error| NotMeasured { lasting: error.is_lasting(), message: error.to_string() });
-    Measured { question, answer }
+    let response = metrics.query_all(&query.queries, query.at).await;
+    let response =
+        response.map_err(|error| QueryFailure { is_permanent: error.is_permanent(), message: error.to_string() });
+    CompletedQuery { query, response }
 }

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::before::{Before, NoFacts};
-use crate::cluster::adoptions::Adoptions as _;
-use crate::cluster::rights::{Purpose, rights_for};
+use super::before::{PreflightFailure, PreflightRunner};
+use crate::cluster::adoptions::AdoptionApi as _;
+use crate::cluster::rights::{RbacFeature, permissions_for};
 use crate::cluster::{Cluster as _, ClusterError};
-use crate::core::adopt::fit::{self, Proven};
+use crate::core::adopt::fit::{self, AdoptableValues};
 use crate::core::adopt::request::AdoptRequest;
-use crate::core::before::LackOf;
+use crate::core::before::PermissionPurpose;
 use crate::core::evidence::preflight::has_passed_startup;
 use crate::core::evidence::recheck;
-use crate::core::objection::Objection;
+use crate::core::objection::PreflightError;
 use crate::core::plan::plan;
 use crate::core::pod::PodView;
 use crate::core::policy::Policy;
@@ -24,72 +24,77 @@ use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 /// A workload that has passed the preflight checks.
 pub struct Adoptable {
     pub workload: WorkloadView,
-    pub proven: Proven,
+    pub validated: AdoptableValues,
     /// Pods that were created since the run, and are resized first.
     pub new_pods: usize,
     pub warnings: Vec<String>,
 }
 
-impl Before<'_> {
+impl PreflightRunner<'_> {
     /// Runs the preflight checks of the `adopt` command.
-    pub async fn ask_to_adopt(&self, reference: &WorkloadRef, request: AdoptRequest) -> Result<Adoptable, NoFacts> {
-        self.expect_to_adopt(reference).await?;
+    pub async fn check_adoption(
+        &self,
+        reference: &WorkloadRef,
+        request: AdoptRequest,
+    ) -> Result<Adoptable, PreflightFailure> {
+        self.expect_adopt_permissions(reference).await?;
         self.expect_startup_permissions(&reference.namespace, request.verify_startup).await?;
         let workload = self.workload(reference).await?;
         let record = self.open(&workload).await?.record;
-        let proven = fit::proven(&record, reference).map_err(NoFacts::Refused)?;
+        let validated = fit::adoptable_values(&record, reference).map_err(PreflightFailure::Refused)?;
         let pods = self.cluster.pods(&workload).await?.pods;
         let owned = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
-        let target = &proven.target;
+        let target = &validated.target;
         let now = self.clock.now();
         let unhealthy = recheck::unhealthy_pods(&record.summaries(now), target, owned.clone(), now);
         if let Some(refusal) = recheck::refusal(reference, &record, &unhealthy).filter(|_| !request.allow_unhealthy) {
-            return Err(NoFacts::Refused(refusal));
+            return Err(PreflightFailure::Refused(refusal));
         }
         // Unhealthy pods have the values, but would be reported as ineligible.
         let owned = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
         let plan = plan(&workload, owned.clone(), target, &Policy::default(), self.version.minor);
         let is_new = |pod: &&PodView| {
             record.run.as_ref().is_some_and(|run| {
-                !run.intents.contains_key(&pod.uid)
+                !run.pods.contains_key(&pod.uid)
                     && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second())
             })
         };
         let new = owned.filter(is_new).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
-        let new_pods = fit::of_pods(&plan, reference, &proven, |uid| new.contains(uid)).map_err(NoFacts::Refused)?;
+        let new_pods = fit::check_pods(&plan, reference, &validated, |uid| new.contains(uid))
+            .map_err(PreflightFailure::Refused)?;
         let warning = preflight::warning(request.verify_startup, &workload, target, &pods);
         let warning =
-            warning.filter(|_| request.verify_startup.is_some() || !has_passed_startup(&record, &proven.revision));
+            warning.filter(|_| request.verify_startup.is_some() || !has_passed_startup(&record, &validated.revision));
         let mut warnings = warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
         if request.until.is_some() {
-            warnings.extend(fit::hold_warnings(&workload, &proven.values, &pods));
+            warnings.extend(fit::hold_warnings(&workload, &validated.values, &pods));
         }
-        let refusal = self.unfit(reference, target, request.until).await?;
+        let refusal = self.adoption_refusal(reference, target, request.until).await?;
         match refusal.or(self.startup_refusal(&workload, target, request.verify_startup).await?) {
-            Some(objection) => Err(NoFacts::Refused(objection)),
-            None => Ok(Adoptable { workload, proven, new_pods, warnings }),
+            Some(objection) => Err(PreflightFailure::Refused(objection)),
+            None => Ok(Adoptable { workload, validated, new_pods, warnings }),
         }
     }
 
     /// Why the template cannot get these values without replacing pods.
-    pub(super) async fn unfit(
+    pub(super) async fn adoption_refusal(
         &self,
         reference: &WorkloadRef,
         target: &ContainerResources,
         until: Option<Timestamp>,
-    ) -> Result<Option<Objection>, ClusterError> {
-        let seen = self.cluster.scene(reference).await?;
-        Ok(seen.and_then(|seen| fit::of_workload(&seen, reference, target, until)))
+    ) -> Result<Option<PreflightError>, ClusterError> {
+        let seen = self.cluster.snapshot(reference).await?;
+        Ok(seen.and_then(|seen| fit::check_workload(&seen, reference, target, until)))
     }
 
-    pub(super) async fn expect_to_adopt(&self, workload: &WorkloadRef) -> Result<(), NoFacts> {
+    pub(super) async fn expect_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {
         let own = format!("{}s", workload.kind.singular());
-        let needed = rights_for(Purpose::Adopt).into_iter().filter(|right| match right.resource {
+        let needed = permissions_for(RbacFeature::Adopt).into_iter().filter(|right| match right.resource {
             "replicasets" => workload.kind.has_replica_sets(),
             "pods" => !workload.kind.has_replica_sets(),
             "controllerrevisions" => workload.kind == WorkloadKind::DaemonSet,
             resource => resource == own,
         });
-        self.expect(&workload.namespace, &needed.collect::<Vec<_>>(), LackOf::Adopt).await
+        self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), PermissionPurpose::Adopt).await
     }
 }

@@ -5,21 +5,23 @@ use std::future::ready;
 
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
-use super::before::Before;
+use super::before::PreflightRunner;
 use crate::cluster::{ClusterError, started};
 use crate::core::journal::Record;
 use crate::core::plan::Plan;
 use crate::core::pod::PodView;
-use crate::core::runtime::{ConfigMaps, Found, OversizedVolumes, config_maps, kinds, look, oversized_volumes};
+use crate::core::runtime::{
+    ConfigMaps, HeapCheck, OversizedVolumes, config_maps, detect_heaps, oversized_volumes, pod_groups,
+};
 use crate::core::workload::WorkloadView;
 
 /// Concurrent requests.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// The maximum number of pod groups to read.
-const MOST_KINDS: usize = 32;
+const MAX_GROUPS: usize = 32;
 
-impl Before<'_> {
+impl PreflightRunner<'_> {
     /// A failed read becomes a warning.
     pub(super) async fn runtimes(
         &self,
@@ -28,8 +30,8 @@ impl Before<'_> {
         pods: &[PodView],
         record: &Record,
         warnings: &mut Vec<String>,
-    ) -> (Vec<Found>, BTreeSet<OversizedVolumes>) {
-        let found = self.look_at_runtimes(workload, plan, pods, record).await;
+    ) -> (Vec<HeapCheck>, BTreeSet<OversizedVolumes>) {
+        let found = self.read_runtimes(workload, plan, pods, record).await;
         found.unwrap_or_else(|error| {
             warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
             Default::default()
@@ -37,18 +39,18 @@ impl Before<'_> {
     }
 
     /// Reads one pod of each group and the `ConfigMap`s that it references.
-    async fn look_at_runtimes(
+    async fn read_runtimes(
         &self,
         workload: &WorkloadView,
         plan: &Plan,
         pods: &[PodView],
         record: &Record,
-    ) -> Result<(Vec<Found>, BTreeSet<OversizedVolumes>), ClusterError> {
+    ) -> Result<(Vec<HeapCheck>, BTreeSet<OversizedVolumes>), ClusterError> {
         let (read, namespace) = (&self.connection.read, &workload.reference.namespace);
-        let kinds = kinds(plan, pods);
-        let names = kinds.iter().take(MOST_KINDS).map(|kind| kind.pod.name.clone()).collect::<Vec<_>>();
+        let kinds = pod_groups(plan, pods);
+        let names = kinds.iter().take(MAX_GROUPS).map(|kind| kind.pod.name.clone()).collect::<Vec<_>>();
         let asked = iter(names).map(|name| async move { started::pod(read, namespace, &name).await });
-        let manifests = asked.buffered(AT_ONCE).try_collect::<Vec<_>>().await?;
+        let manifests = asked.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?;
         let manifests = kinds.iter().zip(&manifests).filter_map(|(kind, manifest)| Some((kind, manifest.as_ref()?)));
         let manifests = manifests.collect::<Vec<_>>();
         let names = manifests.iter().flat_map(|(kind, manifest)| kind.containers(manifest));
@@ -57,10 +59,12 @@ impl Before<'_> {
             let map = started::config_map(read, namespace, &name).await;
             map.map(|map| (name, map))
         });
-        let maps = asked.buffered(AT_ONCE).filter_map(ready).collect::<ConfigMaps>().await;
+        let maps = asked.buffered(CONCURRENCY).filter_map(ready).collect::<ConfigMaps>().await;
         let runs = record.summaries(self.clock.now());
-        let found =
-            manifests.iter().flat_map(|(kind, manifest)| look(kind, manifest, &maps, workload, &runs)).collect();
+        let found = manifests
+            .iter()
+            .flat_map(|(kind, manifest)| detect_heaps(kind, manifest, &maps, workload, &runs))
+            .collect();
         Ok((found, manifests.iter().flat_map(|(kind, manifest)| oversized_volumes(kind, manifest)).collect()))
     }
 }

@@ -6,24 +6,24 @@ use tokio::time::Instant;
 
 /// A periodic task that never runs concurrently with itself.
 #[derive(Debug)]
-pub(super) struct Chore {
+pub(super) struct PeriodicTask {
     pub due: Instant,
-    busy: bool,
+    running: bool,
 }
 
-impl Chore {
+impl PeriodicTask {
     pub(super) const fn at(due: Instant) -> Self {
-        Self { due, busy: false }
+        Self { due, running: false }
     }
 
     /// Whether to start now. If so, the task counts as running.
-    pub(super) fn begins(&mut self, now: Instant) -> bool {
-        let begins = !self.busy && now >= self.due;
-        self.busy |= begins;
+    pub(super) fn try_start(&mut self, now: Instant) -> bool {
+        let begins = !self.running && now >= self.due;
+        self.running |= begins;
         begins
     }
 
-    pub(super) fn ends(&mut self, again_after: Duration) {
+    pub(super) fn finish(&mut self, again_after: Duration) {
         *self = Self::at(Instant::now() + again_after);
     }
 }

@@ -10,52 +10,52 @@ use crate::core::pod::PodUid;
 use crate::core::rollout::Rollout;
 
 /// Timeout for the final count.
-const COUNTING: Duration = Duration::from_secs(5);
+const FINAL_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
-pub(super) struct Displaced {
+pub(super) struct PreemptionTracker {
     /// Pods preempted before this process resized anything; `None` until that has been read.
     before: Option<BTreeSet<PodUid>>,
     /// Earlier events belong to other runs.
     pub since: Timestamp,
     /// The pods that the run has resized.
-    pub by: Vec<PodUid>,
-    left: BTreeMap<PodUid, String>,
+    pub resized: Vec<PodUid>,
+    preempted: BTreeMap<PodUid, String>,
 }
 
-impl Displaced {
+impl PreemptionTracker {
     /// If preemption is allowed, pods preempted for an earlier process of the same run are counted too.
     pub(super) async fn begin(cluster: &impl Cluster, rollout: &Rollout, all: &[PodUid]) -> Self {
-        let by = rollout.run.intents.keys().cloned().collect();
+        let resized = rollout.run.pods.keys().cloned().collect();
         let begun = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
-        let (since, before) = if rollout.spares_others() {
+        let (since, before) = if rollout.forbids_preemption() {
             let before = cluster.preempted(&rollout.workload.namespace, all, Timestamp::MIN).await;
             (Timestamp::MIN, before.ok().map(|pods| pods.into_keys().collect()))
         } else {
             (begun, Some(BTreeSet::new()))
         };
-        Self { before, since, by, left: BTreeMap::new() }
+        Self { before, since, resized, preempted: BTreeMap::new() }
     }
 
-    pub(super) fn note(&mut self, seen: BTreeMap<PodUid, String>) {
+    pub(super) fn update(&mut self, seen: BTreeMap<PodUid, String>) {
         let before = self.before.get_or_insert_with(|| seen.keys().cloned().collect());
-        self.left.extend(seen.into_iter().filter(|(uid, _)| !before.contains(uid)));
+        self.preempted.extend(seen.into_iter().filter(|(uid, _)| !before.contains(uid)));
     }
 
     /// As `namespace/name`.
     pub(super) fn pods(&self) -> Vec<String> {
-        let mut pods = self.left.values().cloned().collect::<Vec<_>>();
+        let mut pods = self.preempted.values().cloned().collect::<Vec<_>>();
         pods.sort();
         pods
     }
 
     /// Refreshes the list and returns it.
-    pub(super) async fn count(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
-        let asked = cluster.preempted(namespace, &self.by, self.since);
-        if !self.by.is_empty()
-            && let Ok(Ok(seen)) = tokio::time::timeout(COUNTING, asked).await
+    pub(super) async fn refresh(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
+        let asked = cluster.preempted(namespace, &self.resized, self.since);
+        if !self.resized.is_empty()
+            && let Ok(Ok(seen)) = tokio::time::timeout(FINAL_COUNT_TIMEOUT, asked).await
         {
-            self.note(seen);
+            self.update(seen);
         }
         self.pods()
     }

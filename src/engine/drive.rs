@@ -17,186 +17,189 @@ use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::successor::told_anew;
-use super::allowance::Allowance;
-use super::chore::Chore;
-use super::displaced::Displaced;
-use super::hold::{Hold, Renewed};
+use self::successor::with_takeover_details;
+use super::allowance::PdbCache;
+use super::chore::PeriodicTask;
+use super::displaced::PreemptionTracker;
+use super::hold::{HeldLease, RenewResult};
 use super::journal::Journal;
-use super::operate::{Intention, Operator};
-use super::pulse::{Pulse, Silence, ask_for_life};
-use super::rest::Rest;
-use super::seen_time::SeenTime;
-use super::sighting::Sighting;
-use super::{EngineError, Report};
-use crate::clock::Moment;
-use crate::cluster::{Cluster, ClusterError, Listing, PodChange};
+use super::operate::{RunRequest, Runner};
+use super::pulse::{ApiHealthProbe, ApiOutage, send_probe};
+use super::rest::Debounce;
+use super::seen_time::ConnectedClock;
+use super::sighting::PodCache;
+use super::{EngineError, RunEventSink};
+use crate::clock::DualInstant;
+use crate::cluster::{Cluster, ClusterError, PodListing, PodWatchEvent};
 use crate::core::eviction::objects::Target;
-use crate::core::persist::Kept;
+use crate::core::persist::PersistOutcome;
 use crate::core::pod::{PodUid, PodView};
 use crate::core::rollout::event::Event;
-use crate::core::rollout::observation::{Budget, Command, Measured, Observation, ResizeAnswer};
-use crate::core::rollout::outcome::{RunResult, Stop};
+use crate::core::rollout::observation::{Command, CompletedQuery, DisruptionBudget, Observation, ResizePatchResult};
+use crate::core::rollout::outcome::{RunResult, StopReason};
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
-use crate::core::rollout::{Rollout, Step, step, stopped, tell_preempted};
+use crate::core::rollout::{ReconcileOutput, Rollout, add_preempted, reconcile, stopped_result};
 use crate::core::startup::trial;
 use crate::core::time::elapsed;
 use crate::core::workload::{WorkloadRef, WorkloadView};
-use crate::store::{Store, StoreError, Stored, Version};
+use crate::store::{Store, StoreError, StoredRecord, Version};
 
 /// Maximum interval between reconciles, which is where timeouts are evaluated.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This many responses, or the last pending one, end the debounce early, to keep a fast server busy.
-const ENOUGH_ANSWERS: usize = 25;
+const RESPONSE_BATCH: usize = 25;
 
 /// A longer gap between reconciles means that the process was suspended (SIGSTOP, system sleep) or blocked on a write.
 /// The pod cache is then stale and must not be used to time pods out.
-const STOOD_STILL: Duration = Duration::from_secs(5);
+const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// A relist that takes longer is reported as a wait.
-const LISTS_WITHIN: Duration = Duration::from_secs(2);
+const RELIST_GRACE: Duration = Duration::from_secs(2);
 
 /// A wait is not reported again if its times moved by less than this.
-const TOLD_WITHIN: Duration = Duration::from_secs(3);
+const WAIT_TIME_TOLERANCE: Duration = Duration::from_secs(3);
 
 /// The workload's polling interval. A pod with an unknown owner triggers an earlier read.
-const WORKLOAD_EVERY: Duration = Duration::from_secs(10);
+const WORKLOAD_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often the record is polled for supersede requests.
-const RECORD_EVERY: Duration = Duration::from_secs(5);
+const RECORD_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Evicts pods in the background. Completion is observed through the pod watch.
-pub trait Evicts: Send + Sync {
+pub trait PodEvictor: Send + Sync {
     fn begin(&self, target: Target);
 
     /// Cancels pending evictions. Idempotent.
-    fn withdraw(&self);
+    fn cancel_all(&self);
 }
 
 /// The result of a background request.
 enum Input {
-    Resized(PodUid, ResizeAnswer, Option<PodView>),
+    Resized(PodUid, ResizePatchResult, Option<PodView>),
     /// The pod, read again after a lost response and before any retry.
     ReadAgain(PodUid, String, Result<Option<PodView>, ClusterError>),
-    Renewed(Hold, Renewed),
+    Renewed(HeldLease, RenewResult),
     /// The workload and, if readable, the pods preempted for the run.
     Workload(Box<Result<Option<WorkloadView>, ClusterError>>, Option<BTreeMap<PodUid, String>>),
     /// The request time and the result; `None` if the read failed.
-    Budget(Instant, Option<Budget>),
+    Budget(Instant, Option<DisruptionBudget>),
     /// The results of one batch of Prometheus queries.
-    Measured(Vec<Measured>),
+    Measured(Vec<CompletedQuery>),
     /// The result of a persistence or adoption request.
-    Kept(Kept),
+    Persisted(PersistOutcome),
     Startup(trial::Response),
     /// The result of an API server health probe.
-    Pulse(Result<(), StoreError>),
+    Probe(Result<(), StoreError>),
     /// The record version at request time, and the record; `None` if unchanged.
-    Record(Version, Box<Result<Option<Stored>, StoreError>>),
+    Record(Version, Box<Result<Option<StoredRecord>, StoreError>>),
 }
 
-struct Loop<'a, C, S> {
-    by: &'a Operator<'a, C, S>,
+struct ReconcileLoop<'a, C, S> {
+    runner: &'a Runner<'a, C, S>,
     reference: WorkloadRef,
-    pods: BoxStream<'static, PodChange>,
+    pods: BoxStream<'static, PodWatchEvent>,
     /// Signals.
     commands: mpsc::UnboundedReceiver<Command>,
-    sighting: Sighting,
+    cache: PodCache,
     inputs: FuturesUnordered<BoxFuture<'a, Input>>,
-    answers: Vec<(PodUid, ResizeAnswer)>,
-    measured: Option<Vec<Measured>>,
-    kept: Option<Kept>,
+    responses: Vec<(PodUid, ResizePatchResult)>,
+    measured: Option<Vec<CompletedQuery>>,
+    persist_outcome: Option<PersistOutcome>,
     startup: Option<trial::Response>,
     command: Option<Command>,
-    allowance: Allowance,
+    pdb_cache: PdbCache,
     /// `None` if resizes cannot preempt in this cluster, or before the first read.
-    displaced: Option<Displaced>,
-    hold: Hold,
-    renewal: Chore,
+    preemptions: Option<PreemptionTracker>,
+    lease: HeldLease,
+    renewal: PeriodicTask,
     /// The last lease renewal failed: since when, and why. The watch may still be healthy.
-    unanswered: Option<Silence>,
+    renewal_outage: Option<ApiOutage>,
     /// Since when the lease may have expired.
-    unsafe_hold: Option<Silence>,
-    pulse: Pulse,
+    lease_expired: Option<ApiOutage>,
+    probe: ApiHealthProbe,
     /// The start of the last reconcile, in local and in cluster time.
-    looked: (Moment, Timestamp),
+    last_reconcile: (DualInstant, Timestamp),
     /// Until then, a relist in progress is not reported.
     listing_until: Option<Instant>,
-    workload: Chore,
-    record: Chore,
+    workload_poll: PeriodicTask,
+    record: PeriodicTask,
     deadline: Option<Instant>,
     wake_at: Option<Instant>,
-    rest: Rest,
+    debounce: Debounce,
     /// The clock for timeouts.
-    time: SeenTime,
+    connected_clock: ConnectedClock,
     /// The record was deleted, and its workload has not been checked yet.
     record_missing: bool,
     /// The record was deleted with its workload. Nothing more is written or patched; the pods are watched until they
     /// are gone.
     record_gone: bool,
     /// The namespace is terminating, so the workload will be deleted too.
-    namespace_ends: bool,
+    namespace_terminating: bool,
     /// This process must stop without writing.
-    stop: Option<Stop>,
+    stop: Option<StopReason>,
     waiting: Option<WaitingOn>,
 }
 
 /// Reconciles a run until it ends or this process must stop. Returns the lease for the caller to release. `listing` is
 /// a fresh pod list.
-pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
-    by: &Operator<'_, C, S>,
-    request: Intention<'_, E>,
-    listing: Listing,
+pub(super) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
+    by: &Runner<'_, C, S>,
+    request: RunRequest<'_, E>,
+    listing: PodListing,
     mut rollout: Rollout,
     journal: &mut Journal,
-    hold: Hold,
-    report: Report<'_>,
-) -> Result<(RunResult, Hold), EngineError> {
-    let mut state = Loop::new(by, request, listing, hold);
+    hold: HeldLease,
+    report: RunEventSink<'_>,
+) -> Result<(RunResult, HeldLease), EngineError> {
+    let mut state = ReconcileLoop::new(by, request, listing, hold);
     loop {
         state.wait(journal).await;
         if let Some(stop) = state.stop.take() {
-            let stop = told_anew(stop, by.store, journal).await;
-            let result = stopped(&rollout, stop, &state.observation(None, Vec::new()));
+            let stop = with_takeover_details(stop, by.store, journal).await;
+            let result = stopped_result(&rollout, stop, &state.observation(None, Vec::new()));
             report(by.clock.now(), &Event::Result(Box::new(result.clone())));
-            return Ok((result, state.hold));
+            return Ok((result, state.lease));
         }
-        if !state.sighting.listed {
-            state.tell_waiting(state.blindness(), report);
+        if !state.cache.listed {
+            state.report_wait(state.outage_wait(), report);
             continue;
         }
-        if rollout.ends_others() && state.displaced.is_none() {
-            let all = state.sighting.pods.keys().cloned().collect::<Vec<_>>();
-            state.displaced = Some(Displaced::begin(by.cluster, &rollout, &all).await);
+        if rollout.can_preempt() && state.preemptions.is_none() {
+            let all = state.cache.pods.keys().cloned().collect::<Vec<_>>();
+            state.preemptions = Some(PreemptionTracker::begin(by.cluster, &rollout, &all).await);
         }
         if std::mem::take(&mut state.record_missing) {
-            state.restore(journal, Vec::new(), report).await?;
+            state.restore_record(journal, Vec::new(), report).await?;
         }
-        let (command, answers) = (state.command.take(), std::mem::take(&mut state.answers));
+        let (command, answers) = (state.command.take(), std::mem::take(&mut state.responses));
         // While disconnected, changes and results stay queued.
-        let connected = state.silence().is_none();
-        let changed = if connected { state.sighting.take_changed() } else { None };
-        let (measured, kept) = if connected { (state.measured.take(), state.kept.take()) } else { (None, None) };
+        let connected = state.outage().is_none();
+        let changed = if connected { state.cache.take_changed() } else { None };
+        let (measured, persist_outcome) =
+            if connected { (state.measured.take(), state.persist_outcome.take()) } else { (None, None) };
         let (changed, startup) = (changed.as_ref(), state.startup.take());
         let begun = Instant::now();
-        let outcome =
-            step(rollout, &Observation { changed, measured, kept, startup, ..state.observation(command, answers) });
-        state.rest.begin(Instant::now(), begun.elapsed());
-        let Step { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
+        let outcome = reconcile(
+            rollout,
+            &Observation { changed, measured, persist_outcome, startup, ..state.observation(command, answers) },
+        );
+        state.debounce.begin(Instant::now(), begun.elapsed());
+        let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
         rollout = next;
-        if let Some(traffic) = by.traffic {
-            traffic.note(&state.reference, rollout.flying());
+        if let Some(traffic) = by.in_flight {
+            traffic.set(&state.reference, rollout.in_flight());
         }
         // A pending eviction would delete a restored pod.
-        if let Some(evicts) = by.evicts.filter(|_| rollout.run.is_rolling_back()) {
-            evicts.withdraw();
+        if let Some(evicts) = by.evictor.filter(|_| rollout.run.is_rolling_back()) {
+            evicts.cancel_all();
         }
         if conclusion.is_some()
             && connected
-            && let Some(displaced) = &mut state.displaced
+            && let Some(displaced) = &mut state.preemptions
         {
-            let pods = displaced.count(by.cluster, &state.reference.namespace).await;
-            tell_preempted(&mut effects, &mut events, &pods);
+            let pods = displaced.refresh(by.cluster, &state.reference.namespace).await;
+            add_preempted(&mut effects, &mut events, &pods);
         }
         if !state.perform(effects, journal, report).await? {
             continue;
@@ -207,47 +210,47 @@ pub(super) async fn drive<C: Cluster + Sync, S: Store + Sync, E>(
         if conclusion.is_some()
             && let Some(Event::Result(result)) = events.into_iter().next_back()
         {
-            return Ok((*result, state.hold));
+            return Ok((*result, state.lease));
         }
-        state.tell_waiting(waiting, report);
+        state.report_wait(waiting, report);
         state.wake_at = wake_after.map(|wait| Instant::now() + wait);
     }
 }
 
-impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
-    fn new<E>(by: &'a Operator<'a, C, S>, request: Intention<'_, E>, listing: Listing, hold: Hold) -> Self {
-        let Intention { workload, read_at, first, commands, deadline, .. } = request;
+impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
+    fn new<E>(runner: &'a Runner<'a, C, S>, request: RunRequest<'_, E>, listing: PodListing, lease: HeldLease) -> Self {
+        let RunRequest { workload, read_at, initial_command, commands, deadline, .. } = request;
         let now = Instant::now();
         Self {
-            by,
+            runner,
             reference: workload.reference.clone(),
-            pods: by.cluster.watch(&workload, Some(listing)),
+            pods: runner.cluster.watch(&workload, Some(listing)),
             commands,
-            sighting: Sighting::new(workload),
+            cache: PodCache::new(workload),
             inputs: FuturesUnordered::new(),
-            answers: Vec::new(),
+            responses: Vec::new(),
             measured: None,
-            kept: None,
+            persist_outcome: None,
             startup: None,
-            command: first,
-            allowance: Allowance::new(),
-            displaced: None,
-            renewal: Chore::at(hold.next_renewal()),
-            unanswered: None,
-            unsafe_hold: None,
-            pulse: Pulse::new(),
-            looked: (Moment::now(), by.clock.now()),
+            command: initial_command,
+            pdb_cache: PdbCache::new(),
+            preemptions: None,
+            renewal: PeriodicTask::at(lease.next_renewal()),
+            renewal_outage: None,
+            lease_expired: None,
+            probe: ApiHealthProbe::new(),
+            last_reconcile: (DualInstant::now(), runner.clock.now()),
             listing_until: None,
-            hold,
-            workload: Chore::at(read_at.map_or(now, |at| at + WORKLOAD_EVERY)),
-            record: Chore::at(now + RECORD_EVERY),
+            lease,
+            workload_poll: PeriodicTask::at(read_at.map_or(now, |at| at + WORKLOAD_POLL_INTERVAL)),
+            record: PeriodicTask::at(now + RECORD_POLL_INTERVAL),
             deadline,
             wake_at: None,
-            rest: Rest::over(now),
-            time: SeenTime::new(),
+            debounce: Debounce::new(now),
+            connected_clock: ConnectedClock::new(),
             record_missing: false,
             record_gone: false,
-            namespace_ends: false,
+            namespace_terminating: false,
             stop: None,
             waiting: None,
         }
@@ -255,34 +258,34 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
 
     /// Waits for the next input, then drains all ready ones, so that one reconcile handles many changes.
     async fn wait(&mut self, journal: &mut Journal) {
-        self.ask(journal);
-        let until = self.next_look();
+        self.start_due_requests(journal);
+        let until = self.next_reconcile();
         tokio::select! {
             biased;
             Some(command) = self.commands.recv() => self.command = Some(command),
-            Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.note(input, journal),
-            Some(change) = self.pods.next() => self.note_change(change),
+            Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.handle_input(input, journal),
+            Some(change) = self.pods.next() => self.handle_pod_change(change),
             () = tokio::time::sleep_until(until) => {}
         }
-        self.note_gap();
-        let debounced = tokio::time::sleep_until(self.rest.until);
+        self.detect_suspension();
+        let debounced = tokio::time::sleep_until(self.debounce.until);
         tokio::pin!(debounced);
         loop {
             tokio::select! {
                 biased;
-                Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.note(input, journal),
-                Some(change) = self.pods.next() => self.note_change(change),
+                Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.handle_input(input, journal),
+                Some(change) = self.pods.next() => self.handle_pod_change(change),
                 () = &mut debounced => break,
-                () = std::future::ready(()), if self.has_enough_answers() => break,
+                () = std::future::ready(()), if self.has_response_batch() => break,
             }
         }
-        self.allowance.shake(std::mem::take(&mut self.sighting.fallen));
-        self.note_silence();
-        if let Some((_, by)) = &journal.record.wish {
+        self.pdb_cache.record_disruptions(std::mem::take(&mut self.cache.disruptions));
+        self.detect_outage();
+        if let Some((_, by)) = &journal.record.supersede_request {
             self.command.get_or_insert(Command::Supersede { by: by.clone() });
         }
-        if let Some(message) = self.sighting.refused.take() {
-            self.note_refused(message);
+        if let Some(message) = self.cache.refused.take() {
+            self.handle_forbidden(message);
         }
         if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             self.deadline = None;
@@ -290,39 +293,39 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
         }
     }
 
-    fn has_enough_answers(&self) -> bool {
-        self.answers.len() >= ENOUGH_ANSWERS || !self.answers.is_empty() && self.inputs.is_empty()
+    fn has_response_batch(&self) -> bool {
+        self.responses.len() >= RESPONSE_BATCH || !self.responses.is_empty() && self.inputs.is_empty()
     }
 
-    fn next_look(&self) -> Instant {
-        let look = Instant::now() + LOOK_EVERY;
-        [self.wake_at, self.deadline, self.pulse.overdue_at()].into_iter().flatten().fold(look, Instant::min)
+    fn next_reconcile(&self) -> Instant {
+        let look = Instant::now() + RECONCILE_INTERVAL;
+        [self.wake_at, self.deadline, self.probe.overdue_at()].into_iter().flatten().fold(look, Instant::min)
     }
 
     /// Starts the reads and renewals that are due.
-    fn ask(&mut self, journal: &Journal) {
+    fn start_due_requests(&mut self, journal: &Journal) {
         let now = Instant::now();
-        let (cluster, store) = (self.by.cluster, self.by.store);
+        let (cluster, store) = (self.runner.cluster, self.runner.store);
         self.renew_when_due();
-        if self.pulse.asks() {
+        if self.probe.try_start() {
             let subject = journal.subject.clone();
-            self.inputs.push(async move { Input::Pulse(ask_for_life(store, &subject).await) }.boxed());
+            self.inputs.push(async move { Input::Probe(send_probe(store, &subject).await) }.boxed());
         }
-        if self.sighting.new_stranger {
-            self.workload.due = now;
+        if self.cache.has_new_unowned {
+            self.workload_poll.due = now;
         }
-        if self.workload.begins(now) {
+        if self.workload_poll.try_start(now) {
             let reference = self.reference.clone();
             // The shared cache may lag behind what this run has already observed.
-            let bypass_cache = self.sighting.new_stranger || self.record_gone;
-            let resized = self.displaced.as_ref().filter(|displaced| !displaced.by.is_empty());
-            let resized = resized.map(|displaced| (displaced.by.clone(), displaced.since));
+            let bypass_cache = self.cache.has_new_unowned || self.record_gone;
+            let resized = self.preemptions.as_ref().filter(|displaced| !displaced.resized.is_empty());
+            let resized = resized.map(|displaced| (displaced.resized.clone(), displaced.since));
             self.inputs.push(
                 async move {
                     let seen = if bypass_cache {
                         cluster.workload(&reference).await
                     } else {
-                        cluster.glance(&reference).await
+                        cluster.get_cached(&reference).await
                     };
                     let displaced = match resized {
                         Some((by, since)) => cluster.preempted(&reference.namespace, &by, since).await.ok(),
@@ -333,7 +336,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
                 .boxed(),
             );
         }
-        if !self.record_gone && self.record.begins(now) {
+        if !self.record_gone && self.record.try_start(now) {
             let (subject, version) = (journal.subject.clone(), journal.version.clone());
             let read = async move {
                 let changed = store.read_changed(&subject, &version).await;
@@ -344,57 +347,61 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> Loop<'a, C, S> {
     }
 
     /// The core's input. A possibly expired lease counts as a disconnection, so no new work starts.
-    fn observation(&self, command: Option<Command>, answers: Vec<(PodUid, ResizeAnswer)>) -> Observation<'_> {
+    fn observation(&self, command: Option<Command>, responses: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
         Observation {
-            now: self.by.clock.now(),
-            steady: self.time.now(),
-            pods: &self.sighting.pods,
+            now: self.runner.clock.now(),
+            connected_now: self.connected_clock.now(),
+            pods: &self.cache.pods,
             changed: None,
-            workload: &self.sighting.workload,
-            answers,
+            workload: &self.cache.workload,
+            responses,
             measured: None,
-            kept: None,
+            persist_outcome: None,
             startup: None,
-            blind: self.silence().cloned(),
-            budget: self.allowance.now(),
-            displaced: self.displaced.as_ref().map(Displaced::pods).unwrap_or_default(),
-            others: self.by.traffic.map(|traffic| traffic.others(&self.reference)).unwrap_or_default(),
+            outage: self.outage().cloned(),
+            budget: self.pdb_cache.current(),
+            preempted: self.preemptions.as_ref().map(PreemptionTracker::pods).unwrap_or_default(),
+            other_runs_in_flight: self
+                .runner
+                .in_flight
+                .map(|traffic| traffic.others(&self.reference))
+                .unwrap_or_default(),
             command,
         }
     }
 
-    fn silence(&self) -> Option<&Silence> {
-        let heard = self.sighting.blind.as_ref().or(self.pulse.silence.as_ref());
+    fn outage(&self) -> Option<&ApiOutage> {
+        let heard = self.cache.outage.as_ref().or(self.probe.outage.as_ref());
         // Once the record is deleted with its workload, the lease no longer matters.
-        heard.or(self.unanswered.as_ref().or(self.unsafe_hold.as_ref()).filter(|_| !self.record_gone))
+        heard.or(self.renewal_outage.as_ref().or(self.lease_expired.as_ref()).filter(|_| !self.record_gone))
     }
 
-    fn blindness(&self) -> Option<WaitingOn> {
-        let (since, message) = self.silence().cloned()?;
-        Some(WaitingOn { reason: WaitReason::Cluster { message }, since, until: None })
+    fn outage_wait(&self) -> Option<WaitingOn> {
+        let (since, message) = self.outage().cloned()?;
+        Some(WaitingOn { reason: WaitReason::ApiServer { message }, since, until: None })
     }
 
-    fn tell_waiting(&mut self, waiting: Option<WaitingOn>, report: Report<'_>) {
+    fn report_wait(&mut self, waiting: Option<WaitingOn>, report: RunEventSink<'_>) {
         let is_listing = self.listing_until.is_some_and(|until| Instant::now() < until);
-        if is_listing && matches!(&waiting, Some(WaitingOn { reason: WaitReason::Cluster { .. }, .. })) {
+        if is_listing && matches!(&waiting, Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. })) {
             return;
         }
-        if !is_same(waiting.as_ref(), self.waiting.as_ref()) {
-            report(self.by.clock.now(), &Event::Waiting { on: waiting.clone() });
+        if !is_same_wait(waiting.as_ref(), self.waiting.as_ref()) {
+            report(self.runner.clock.now(), &Event::Waiting { on: waiting.clone() });
             self.waiting = waiting;
         }
     }
 }
 
 /// The new holder is in the record, which this process may be unable to read.
-fn lost_to_somebody() -> Stop {
-    Stop::LostLock { holder: "another operator".to_owned(), became: None }
+fn lost_to_unknown_holder() -> StopReason {
+    StopReason::LostLease { holder: "another operator".to_owned(), takeover: None }
 }
 
 /// Whether two waits are equal for reporting. Disconnected time shifts their wall-clock times slightly.
-fn is_same(one: Option<&WaitingOn>, two: Option<&WaitingOn>) -> bool {
+fn is_same_wait(one: Option<&WaitingOn>, two: Option<&WaitingOn>) -> bool {
     let (Some(one), Some(two)) = (one, two) else { return one == two };
-    let near = |one: Timestamp, two: Timestamp| elapsed(one, two).max(elapsed(two, one)) < TOLD_WITHIN;
+    let near = |one: Timestamp, two: Timestamp| elapsed(one, two).max(elapsed(two, one)) < WAIT_TIME_TOLERANCE;
     let ends_alike = one.until.zip(two.until).map_or(one.until == two.until, |(one, two)| near(one, two));
     one.reason == two.reason && near(one.since, two.since) && ends_alike
 }

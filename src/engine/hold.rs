@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::clock::Moment;
-use crate::core::lock::{Judgement, LEASE_DURATION, LeaseView, LeaseWatch, STOP_AFTER, readable};
+use crate::clock::DualInstant;
+use crate::core::lock::{LEASE_DURATION, LeaseLiveness, LeaseView, LeaseWatch, RENEW_DEADLINE, format_holder};
 use crate::core::workload::WorkloadRef;
-use crate::store::{Claim, Store, StoreError, Subject};
+use crate::store::{LeaseClaim, RecordOwner, Store, StoreError};
 
 /// The identity of this process.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Holder {
+pub struct ProcessIdentity {
     /// `user@host`.
     pub operator: String,
     /// `user@host:pid:uuid`.
     pub identity: String,
 }
 
-impl Holder {
+impl ProcessIdentity {
     pub fn new(user: &str, host: &str) -> Self {
         let random = || RandomState::new().build_hasher().finish();
         let operator = format!("{user}@{host}");
@@ -30,15 +30,15 @@ impl Holder {
 
 /// A lease held by this process. A clone is renewed in the background and then replaces it.
 #[derive(Clone, Debug)]
-pub struct Hold {
-    subject: Subject,
+pub struct HeldLease {
+    subject: RecordOwner,
     identity: String,
     version: String,
-    renewed: Moment,
+    renewed: DualInstant,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum HoldError {
+pub enum LeaseError {
     /// The holder was observed to be alive.
     #[error("{workload} is held by {}{}", readable(holder), since.as_ref().map(|s| format!(" since {s}")).unwrap_or_default())]
     Held { workload: WorkloadRef, holder: String, since: Option<String> },
@@ -47,16 +47,16 @@ pub enum HoldError {
 }
 
 /// How long to retry acquiring a free lease while its writes have unknown outcomes.
-const PATIENCE: Duration = Duration::from_secs(30);
+const ACQUIRE_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The delay between release attempts.
-const RELEASE_AGAIN: Duration = Duration::from_millis(500);
+const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The polling interval for a lease held by another process.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What acquisition is waiting for.
-pub enum Waits<'a> {
+pub enum AcquireWait<'a> {
     /// The current lease, and the time until it is stale.
     Holder(&'a LeaseView, Duration),
     /// The API server is unreachable.
@@ -67,102 +67,102 @@ pub enum Waits<'a> {
 /// progress. `guess` is the lease's likely state, which saves the first read.
 pub async fn acquire(
     store: &impl Store,
-    subject: &Subject,
-    holder: &Holder,
-    mut guess: Option<Claim<'static>>,
-    mut waiting: impl FnMut(Waits<'_>),
-) -> Result<Hold, HoldError> {
-    let begun = Moment::now();
+    subject: &RecordOwner,
+    holder: &ProcessIdentity,
+    mut guess: Option<LeaseClaim<'static>>,
+    mut waiting: impl FnMut(AcquireWait<'_>),
+) -> Result<HeldLease, LeaseError> {
+    let begun = DualInstant::now();
     let start = begun.instant;
     let mut watch = LeaseWatch::default();
     loop {
         let guess = guess.take();
         let lease = if guess.is_some() { None } else { store.read_lease(subject).await? };
-        let seen = lease.as_ref().map_or(Claim::New, |lease| Claim::Taken(&lease.version));
-        match (watch.judge(lease.as_ref(), start.elapsed()), &lease) {
-            (Judgement::Free | Judgement::Stale, _) => {
-                let before = Moment::now();
-                match store.hold_lease(subject, guess.unwrap_or(seen), &holder.identity).await {
+        let seen = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
+        match (watch.observe(lease.as_ref(), start.elapsed()), &lease) {
+            (LeaseLiveness::Free | LeaseLiveness::Stale, _) => {
+                let before = DualInstant::now();
+                match store.acquire_lease(subject, guess.unwrap_or(seen), &holder.identity).await {
                     Ok(version) => {
                         let identity = holder.identity.clone();
-                        return Ok(Hold { subject: subject.clone(), identity, version, renewed: before });
+                        return Ok(HeldLease { subject: subject.clone(), identity, version, renewed: before });
                     }
                     // Another process won, or our own write succeeded and its response was lost. Read again.
                     Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
                     // The write may have succeeded; the next read will show it.
-                    Err(error @ StoreError::Unknown { .. }) if start.elapsed() < PATIENCE => {
-                        waiting(Waits::Server(&error));
+                    Err(error @ StoreError::Unknown { .. }) if start.elapsed() < ACQUIRE_RETRY_TIMEOUT => {
+                        waiting(AcquireWait::Server(&error));
                         watch = LeaseWatch::default();
-                        tokio::time::sleep(LOOK_EVERY).await;
+                        tokio::time::sleep(LEASE_POLL_INTERVAL).await;
                     }
                     Err(error) => return Err(error.into()),
                 }
             }
-            (Judgement::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
+            (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
                 let (subject, identity) = (subject.clone(), holder.identity.clone());
-                return Ok(Hold { subject, identity, version: lease.version.clone(), renewed: begun });
+                return Ok(HeldLease { subject, identity, version: lease.version.clone(), renewed: begun });
             }
-            (Judgement::Watching { left }, Some(lease)) => {
-                waiting(Waits::Holder(lease, left));
-                tokio::time::sleep(LOOK_EVERY.min(left)).await;
+            (LeaseLiveness::Watching { left }, Some(lease)) => {
+                waiting(AcquireWait::Holder(lease, left));
+                tokio::time::sleep(LEASE_POLL_INTERVAL.min(left)).await;
             }
-            (Judgement::Alive, Some(lease)) => {
-                return Err(HoldError::Held {
+            (LeaseLiveness::Alive, Some(lease)) => {
+                return Err(LeaseError::Held {
                     workload: subject.workload.clone(),
                     holder: lease.holder.clone().unwrap_or_default(),
                     since: lease.since(),
                 });
             }
-            (Judgement::Watching { .. } | Judgement::Alive, None) => {}
+            (LeaseLiveness::Watching { .. } | LeaseLiveness::Alive, None) => {}
         }
     }
 }
 
 /// The result of a renewal.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Renewed {
-    Yes,
+pub enum RenewResult {
+    Renewed,
     /// Another process holds the lease.
     Lost(String),
     /// Forbidden or denied, with the server's message. Not retryable.
     Refused(String),
     /// The namespace is terminating.
-    NamespaceEnds,
+    NamespaceTerminating,
     /// The outcome is unknown, with the error.
     Unknown(String),
 }
 
-impl Renewed {
+impl RenewResult {
     fn failed(error: &StoreError) -> Self {
         match error {
             StoreError::Forbidden { .. } | StoreError::Denied { .. } => Self::Refused(error.to_string()),
-            StoreError::NamespaceEnds { .. } => Self::NamespaceEnds,
+            StoreError::NamespaceTerminating { .. } => Self::NamespaceTerminating,
             _ => Self::Unknown(error.to_string()),
         }
     }
 }
 
-impl Hold {
+impl HeldLease {
     /// Whether new work may start: the last renewal is recent enough to rule out a takeover.
-    pub fn is_safe(&self) -> bool {
-        self.renewed.elapsed() < STOP_AFTER
+    pub fn is_valid(&self) -> bool {
+        self.renewed.elapsed() < RENEW_DEADLINE
     }
 
     pub fn next_renewal(&self) -> Instant {
-        self.renewed.instant + crate::core::lock::RENEW_EVERY
+        self.renewed.instant + crate::core::lock::RENEW_INTERVAL
     }
 
     /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.
-    pub async fn renew(&mut self, store: &impl Store) -> Renewed {
-        let before = Moment::now();
-        let version = match store.hold_lease(&self.subject, Claim::Renewed(&self.version), &self.identity).await {
-            Err(StoreError::Conflict { .. }) => self.look_who(store).await,
-            held => held.map_err(|error| Renewed::failed(&error)),
+    pub async fn renew(&mut self, store: &impl Store) -> RenewResult {
+        let before = DualInstant::now();
+        let version = match store.acquire_lease(&self.subject, LeaseClaim::Renew(&self.version), &self.identity).await {
+            Err(StoreError::Conflict { .. }) => self.resolve_conflict(store).await,
+            held => held.map_err(|error| RenewResult::failed(&error)),
         };
         match version {
             Ok(version) => {
                 (self.version, self.renewed) = (version, before);
-                Renewed::Yes
+                RenewResult::Renewed
             }
             Err(failed) => failed,
         }
@@ -170,33 +170,33 @@ impl Hold {
 
     /// Resolves a conflict, caused by a renewal with a lost response or by another holder. Returns the version if the
     /// lease is still ours.
-    async fn look_who(&self, store: &impl Store) -> Result<String, Renewed> {
+    async fn resolve_conflict(&self, store: &impl Store) -> Result<String, RenewResult> {
         match store.read_lease(&self.subject).await {
             Ok(Some(lease)) if lease.holder.as_deref() == Some(&self.identity) => Ok(lease.version),
-            Ok(Some(lease)) => Err(Renewed::Lost(lease.holder.unwrap_or_else(|| "nobody".to_owned()))),
+            Ok(Some(lease)) => Err(RenewResult::Lost(lease.holder.unwrap_or_else(|| "nobody".to_owned()))),
             // Deleted with its workload or by hand, so it has no other holder. A 403 may mean that the namespace and
             // its RBAC are being deleted.
-            Ok(None) => match store.hold_lease(&self.subject, Claim::New, &self.identity).await {
-                Err(error @ StoreError::Forbidden { .. }) => Err(Renewed::Unknown(error.to_string())),
-                held => held.map_err(|error| Renewed::failed(&error)),
+            Ok(None) => match store.acquire_lease(&self.subject, LeaseClaim::New, &self.identity).await {
+                Err(error @ StoreError::Forbidden { .. }) => Err(RenewResult::Unknown(error.to_string())),
+                held => held.map_err(|error| RenewResult::failed(&error)),
             },
-            Err(error) => Err(Renewed::failed(&error)),
+            Err(error) => Err(RenewResult::failed(&error)),
         }
     }
 
     /// Releases the lease, best effort. Otherwise it expires.
     pub async fn release(self, store: &impl Store) {
-        let _ = tokio::time::timeout(LEASE_DURATION / 10, self.give_back(store)).await;
+        let _ = tokio::time::timeout(LEASE_DURATION / 10, self.release_with_retry(store)).await;
     }
 
     /// Retries conflicts, since an abandoned renewal may still change the version, and unknown outcomes, since an
     /// unreleased lease delays the next process.
-    async fn give_back(mut self, store: &impl Store) {
+    async fn release_with_retry(mut self, store: &impl Store) {
         loop {
             match store.release_lease(&self.subject, &self.version).await {
                 Err(StoreError::Conflict { .. }) => {}
-                Err(StoreError::Unknown { .. } | StoreError::WebhookSilent { .. }) => {
-                    tokio::time::sleep(RELEASE_AGAIN).await;
+                Err(StoreError::Unknown { .. } | StoreError::WebhookUnavailable { .. }) => {
+                    tokio::time::sleep(RELEASE_RETRY_DELAY).await;
                 }
                 Ok(()) | Err(_) => return,
             }
@@ -214,15 +214,15 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
-    use crate::core::journal::{Append, Folded};
+    use crate::core::journal::{Append, CompactedHistory};
     use crate::core::workload::WorkloadKind;
-    use crate::store::{Stored, Version};
+    use crate::store::{StoredRecord, Version};
 
     /// A store with only a lease: its holder and version.
     #[derive(Default)]
-    struct OneLease(Mutex<(Option<String>, u32)>);
+    struct FakeLeaseStore(Mutex<(Option<String>, u32)>);
 
-    impl OneLease {
+    impl FakeLeaseStore {
         fn change(&self, seen: Option<&str>, holder: Option<&str>) -> Result<String, StoreError> {
             let mut lease = self.0.lock().unwrap();
             if seen.is_some_and(|seen| seen != lease.1.to_string()) {
@@ -237,22 +237,22 @@ mod tests {
         }
     }
 
-    impl Store for OneLease {
-        async fn read(&self, _: &Subject) -> Result<Stored, StoreError> {
+    impl Store for FakeLeaseStore {
+        async fn read(&self, _: &RecordOwner) -> Result<StoredRecord, StoreError> {
             unreachable!("no record is read")
         }
 
         async fn append(
             &self,
-            _: &Subject,
+            _: &RecordOwner,
             _: &Version,
             _: &Append,
-            _: Option<&Folded>,
+            _: Option<&CompactedHistory>,
         ) -> Result<Version, StoreError> {
             unreachable!("no record is written")
         }
 
-        async fn read_lease(&self, _: &Subject) -> Result<Option<LeaseView>, StoreError> {
+        async fn read_lease(&self, _: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
             let (holder, version) = self.0.lock().unwrap().clone();
             Ok(Some(LeaseView {
                 holder,
@@ -263,25 +263,34 @@ mod tests {
             }))
         }
 
-        async fn hold_lease(&self, _: &Subject, claim: Claim<'_>, holder: &str) -> Result<String, StoreError> {
-            let (Claim::Taken(seen) | Claim::Renewed(seen)) = claim else { unreachable!("it was read") };
+        async fn acquire_lease(
+            &self,
+            _: &RecordOwner,
+            claim: LeaseClaim<'_>,
+            holder: &str,
+        ) -> Result<String, StoreError> {
+            let (LeaseClaim::Acquire(seen) | LeaseClaim::Renew(seen)) = claim else { unreachable!("it was read") };
             self.change(Some(seen), Some(holder))
         }
 
-        async fn release_lease(&self, _: &Subject, seen: &str) -> Result<(), StoreError> {
+        async fn release_lease(&self, _: &RecordOwner, seen: &str) -> Result<(), StoreError> {
             self.change(Some(seen), None).map(drop)
         }
 
-        async fn list(&self, _: Option<&str>) -> Result<Vec<(Subject, Result<Stored, StoreError>)>, StoreError> {
+        async fn list(
+            &self,
+            _: Option<&str>,
+        ) -> Result<Vec<(RecordOwner, Result<StoredRecord, StoreError>)>, StoreError> {
             unreachable!("nothing is listed")
         }
     }
 
-    async fn held() -> (OneLease, Hold, Holder) {
+    async fn held() -> (FakeLeaseStore, HeldLease, ProcessIdentity) {
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name: "web".to_owned() };
-        let (store, holder) = (OneLease::default(), Holder::new("ann", "desk"));
-        let hold = acquire(&store, &Subject { workload, uid: "uid".to_owned() }, &holder, None, |_| {}).await.unwrap();
+        let (store, holder) = (FakeLeaseStore::default(), ProcessIdentity::new("ann", "desk"));
+        let hold =
+            acquire(&store, &RecordOwner { workload, uid: "uid".to_owned() }, &holder, None, |_| {}).await.unwrap();
         assert_eq!(store.holder().as_ref(), Some(&holder.identity));
         (store, hold, holder)
     }

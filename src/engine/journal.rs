@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::core::journal::{Append, Entry, Folded, Record, Stage};
-use crate::core::rollout::outcome::Ending;
-use crate::store::{Store, StoreError, Stored, Subject, Version};
+use crate::core::journal::{Append, CompactedHistory, Entry, Record, Stage};
+use crate::core::rollout::outcome::RunOutcome;
+use crate::store::{RecordOwner, Store, StoreError, StoredRecord, Version};
 
 /// The delay before retrying a write with an unknown outcome.
-pub(super) const RETRY: Duration = Duration::from_secs(2);
+pub(super) const WRITE_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// A workload's record and the version that this process last saw.
 #[derive(Clone, Debug)]
 pub struct Journal {
-    pub subject: Subject,
+    pub subject: RecordOwner,
     pub record: Record,
     /// The precondition for the next write.
     pub version: Version,
@@ -25,23 +25,23 @@ pub struct Journal {
 
 /// The result of an append.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Appended {
+pub enum AppendResult {
     Done,
     /// Another process wrote to the record, so this one no longer owns the workload.
     Lost,
     /// The record was deleted, usually with its workload.
-    Vanished,
+    RecordDeleted,
 }
 
 impl Journal {
     /// Reads the record. `by` is `user@host`, the name under which this process writes.
-    pub async fn open(store: &impl Store, subject: Subject, by: &str) -> Result<Self, StoreError> {
+    pub async fn open(store: &impl Store, subject: RecordOwner, by: &str) -> Result<Self, StoreError> {
         let stored = store.read(&subject).await?;
-        Ok(Self::known(subject, stored, by))
+        Ok(Self::from_stored(subject, stored, by))
     }
 
     /// Uses an earlier read. If that is stale, the next write detects it.
-    pub fn known(subject: Subject, Stored { record, version }: Stored, by: &str) -> Self {
+    pub fn from_stored(subject: RecordOwner, StoredRecord { record, version }: StoredRecord, by: &str) -> Self {
         Self { subject, record, version, by: by.to_owned(), removed: None }
     }
 
@@ -52,8 +52,8 @@ impl Journal {
         entries: Vec<Entry>,
         at: Timestamp,
         mut on_error: impl FnMut(&StoreError),
-    ) -> Result<Appended, StoreError> {
-        let append = Append::new(at, self.by.clone(), entries).on(&self.record);
+    ) -> Result<AppendResult, StoreError> {
+        let append = Append::new(at, self.by.clone(), entries).with_schema_for(&self.record);
         let starts_run = match append.entries.first() {
             Some(Entry::RunStarted(started)) => Some((started.run, started.supersedes)),
             _ => None,
@@ -63,20 +63,20 @@ impl Journal {
         loop {
             // Recomputed on each attempt, so that a concurrently removed denial is not restored.
             let fold = match starts_run {
-                Some((run, supersedes)) => self.fold(run, supersedes, at),
-                None => self.cleans(&append).then(|| self.record.kept()),
+                Some((run, supersedes)) => self.compaction(run, supersedes, at),
+                None => self.should_redact(&append).then(|| self.record.snapshot()),
             };
             let tried = match store.append(&self.subject, &self.version, &append, fold.as_ref()).await {
                 Ok(version) => {
                     self.version = version;
                     if fold.is_some() {
-                        self.note_clean();
+                        self.mark_redacted();
                     }
                     let next = std::mem::take(&mut self.record).append(append);
                     self.record = next.map_err(|e| self.unreadable(e.to_string()))?;
-                    return Ok(Appended::Done);
+                    return Ok(AppendResult::Done);
                 }
-                Err(StoreError::Conflict { .. }) => self.catch_up(store, &append).await,
+                Err(StoreError::Conflict { .. }) => self.resolve_conflict(store, &append).await,
                 Err(error) => Err(error),
             };
             match tried {
@@ -85,7 +85,7 @@ impl Journal {
                 // If the write succeeded, the retry returns a conflict.
                 Err(error @ StoreError::Unknown { .. }) => {
                     on_error(&error);
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(WRITE_RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -95,16 +95,16 @@ impl Journal {
     /// Whether this write should rewrite the record to remove secrets. Not for bookkeeping during an active run,
     /// because an older version would mistake the rewrite for a takeover. Not for incidental writes either, which
     /// cannot show the warning.
-    fn cleans(&self, append: &Append) -> bool {
+    fn should_redact(&self, append: &Append) -> bool {
         let is_bookkeeping = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
-        let is_incidental = |entry: &Entry| matches!(entry, Entry::Wish { .. } | Entry::Persisted { .. });
+        let is_incidental = |entry: &Entry| matches!(entry, Entry::SupersedeRequested { .. } | Entry::Persisted { .. });
         let entries = &append.entries;
         let may = !entries.iter().any(is_incidental)
             && (self.record.active().is_none() || !entries.iter().all(is_bookkeeping));
         self.record.had_secrets && may
     }
 
-    fn note_clean(&mut self) {
+    fn mark_redacted(&mut self) {
         if std::mem::take(&mut self.record.had_secrets) {
             let workload = &self.subject.workload;
             self.removed = Some(format!(
@@ -122,62 +122,68 @@ impl Journal {
 
     /// The compacted history that replaces the entries when a run starts. A finished run is summarized. A superseded
     /// run holds the baselines and is stored whole, as one snapshot however many it superseded itself.
-    fn fold(&self, run: u32, supersedes: Option<u32>, at: Timestamp) -> Option<Folded> {
+    fn compaction(&self, run: u32, supersedes: Option<u32>, at: Timestamp) -> Option<CompactedHistory> {
         if matches!(self.version, Version::Absent) {
             return None;
         }
         match self.record.active() {
-            None => Some(self.record.folded_up(run, at)),
-            Some(active) => (supersedes == Some(active.started.run)).then(|| self.record.kept()),
+            None => Some(self.record.compact(run, at)),
+            Some(active) => (supersedes == Some(active.started.run)).then(|| self.record.snapshot()),
         }
     }
 
     /// Rewrites the record from memory after it was deleted while the workload and the lease still exist.
-    pub async fn write_again(
+    pub async fn recreate(
         &mut self,
         store: &impl Store,
         entries: Vec<Entry>,
         at: Timestamp,
-    ) -> Result<Appended, StoreError> {
-        let append = Append::new(at, self.by.clone(), entries).on(&self.record);
+    ) -> Result<AppendResult, StoreError> {
+        let append = Append::new(at, self.by.clone(), entries).with_schema_for(&self.record);
         let next = self.record.clone().append(append.clone()).map_err(|e| self.unreadable(e.to_string()))?;
         loop {
-            match store.append(&self.subject, &Version::Absent, &append, Some(&self.record.kept())).await {
+            match store.append(&self.subject, &Version::Absent, &append, Some(&self.record.snapshot())).await {
                 Ok(version) => {
                     (self.version, self.record) = (version, next);
-                    return Ok(Appended::Done);
+                    return Ok(AppendResult::Done);
                 }
                 Err(StoreError::Conflict { .. }) => {
                     let stored = store.read(&self.subject).await?;
                     // Our own write, whose response was lost.
                     if stored.record == next {
                         (self.record, self.version) = (stored.record, stored.version);
-                        return Ok(Appended::Done);
+                        return Ok(AppendResult::Done);
                     }
-                    return Ok(Appended::Lost);
+                    return Ok(AppendResult::Lost);
                 }
-                Err(StoreError::Unknown { .. } | StoreError::WebhookSilent { .. }) => tokio::time::sleep(RETRY).await,
+                Err(StoreError::Unknown { .. } | StoreError::WebhookUnavailable { .. }) => {
+                    tokio::time::sleep(WRITE_RETRY_DELAY).await
+                }
                 Err(error) => return Err(error),
             }
         }
     }
 
     /// Merges a polled record. Changes that need no lease are accepted; any other change means a takeover.
-    pub fn take_in(&mut self, stored: Stored) -> Appended {
+    pub fn merge_read(&mut self, stored: StoredRecord) -> AppendResult {
         if stored.version == self.version {
-            Appended::Done
-        } else if self.has_vanished(&stored) {
-            Appended::Vanished
-        } else if only_notes(&self.record, &stored.record) {
+            AppendResult::Done
+        } else if self.was_deleted(&stored) {
+            AppendResult::RecordDeleted
+        } else if only_lease_free_changes(&self.record, &stored.record) {
             (self.record, self.version) = (stored.record, stored.version);
-            Appended::Done
+            AppendResult::Done
         } else {
-            Appended::Lost
+            AppendResult::Lost
         }
     }
 
     /// Resolves a conflict. Returns `None` if there were only lease-free changes, so the write can be retried.
-    async fn catch_up(&mut self, store: &impl Store, append: &Append) -> Result<Option<Appended>, StoreError> {
+    async fn resolve_conflict(
+        &mut self,
+        store: &impl Store,
+        append: &Append,
+    ) -> Result<Option<AppendResult>, StoreError> {
         let stored = store.read(&self.subject).await?;
         // If the record equals the expected result, our write succeeded and its response was lost.
         let mut with_ours = self.record.clone().append(append.clone()).ok();
@@ -186,19 +192,19 @@ impl Journal {
         }
         if with_ours.as_ref() == Some(&stored.record) {
             if !stored.record.had_secrets {
-                self.note_clean();
+                self.mark_redacted();
             }
             (self.record, self.version) = (stored.record, stored.version);
-            return Ok(Some(Appended::Done));
+            return Ok(Some(AppendResult::Done));
         }
         if stored.version == self.version {
-            return Ok(Some(Appended::Lost));
+            return Ok(Some(AppendResult::Lost));
         }
-        Ok(Some(self.take_in(stored)).filter(|taken| *taken != Appended::Done))
+        Ok(Some(self.merge_read(stored)).filter(|taken| *taken != AppendResult::Done))
     }
 
     /// Whether the record existed and no longer does.
-    fn has_vanished(&self, stored: &Stored) -> bool {
+    fn was_deleted(&self, stored: &StoredRecord) -> bool {
         matches!(self.version, Version::Present { .. }) && !matches!(stored.version, Version::Present { .. })
     }
 
@@ -209,33 +215,33 @@ impl Journal {
 
 /// Whether `now` differs from `before` only by writes that need no lease: a supersede request, an allowed revision or a
 /// persistence update.
-fn only_notes(before: &Record, now: &Record) -> bool {
+fn only_lease_free_changes(before: &Record, now: &Record) -> bool {
     let run = |record: &Record| {
         let mut run = record.run.clone();
         if let Some(run) = &mut run {
             run.last_entry_at = Timestamp::UNIX_EPOCH;
-            if let Stage::Ended { ending, .. } = &mut run.stage {
-                *ending = before_persistence(ending);
+            if let Stage::Ended { outcome, .. } = &mut run.stage {
+                *outcome = before_persistence(outcome);
             }
         }
         run
     };
     let runs = |record: &Record| {
-        let mut runs = record.folded.runs.clone();
+        let mut runs = record.compacted.runs.clone();
         for run in &mut runs {
-            run.ending = before_persistence(&run.ending);
+            run.outcome = before_persistence(&run.outcome);
         }
         runs
     };
-    let denied = &before.folded.denied;
-    let fewer = now.folded.denied.iter().all(|(revision, denial)| denied.get(revision) == Some(denial));
+    let denied = &before.compacted.denied;
+    let fewer = now.compacted.denied.iter().all(|(revision, denial)| denied.get(revision) == Some(denial));
     fewer && runs(now) == runs(before) && run(now) == run(before)
 }
 
 /// The outcome without its persistence state, which any process may update.
-fn before_persistence(ending: &Ending) -> Ending {
+fn before_persistence(ending: &RunOutcome) -> RunOutcome {
     match ending {
-        Ending::ValidatedAwaitingPersistence | Ending::Persisted => Ending::ValidatedWithoutPersistence,
+        RunOutcome::ValidatedAwaitingPersistence | RunOutcome::Persisted => RunOutcome::ValidatedWithoutPersistence,
         ending => ending.clone(),
     }
 }

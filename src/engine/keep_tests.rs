@@ -6,37 +6,41 @@ use futures::FutureExt as _;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::policies::Asked;
+use crate::cluster::policies::AdmissionFuture;
 use crate::core::persist::Persist;
 use crate::core::testing::containers;
 use crate::core::workload::WorkloadKind;
 
 /// The fake cluster's state. Blocks consist of only a CPU request.
 #[derive(Default)]
-struct World {
+struct FakePolicyState {
     cpu: String,
     carries: Option<String>,
-    policy: Option<Draft>,
+    policy: Option<PolicyManifest>,
     /// The policy in effect, which lags `policy` by a few requests.
-    active: Option<Draft>,
-    looks_until_active: u32,
+    active: Option<PolicyManifest>,
+    requests_until_active: u32,
     refuses: bool,
 }
 
 #[derive(Default)]
-struct Memory(Mutex<World>);
+struct FakePolicyClient(Mutex<FakePolicyState>);
 
-fn template(cpu: &str, carries: Option<&str>) -> Template {
+fn template(cpu: &str, carries: Option<&str>) -> TemplateResources {
     let meta = carries.map_or(json!({}), |revision| json!({"annotations": {"kapr.dev/revision": revision}}));
     let containers = json!([{"name": "app", "resources": {"requests": {"cpu": cpu}}}]);
     let object =
         json!({"metadata": {"uid": "w"}, "spec": {"template": {"metadata": meta, "spec": {"containers": containers}}}});
-    Template::of(&object).unwrap()
+    TemplateResources::of(&object).unwrap()
 }
 
-impl Memory {
+impl FakePolicyClient {
     fn with(cpu: &str, carries: Option<&str>) -> Self {
-        Self(Mutex::new(World { cpu: cpu.into(), carries: carries.map(Into::into), ..World::default() }))
+        Self(Mutex::new(FakePolicyState {
+            cpu: cpu.into(),
+            carries: carries.map(Into::into),
+            ..FakePolicyState::default()
+        }))
     }
 
     /// Applies a manifest that changes the template and has this CPU request.
@@ -46,12 +50,12 @@ impl Memory {
         (world.cpu, world.carries) = (answer.get("app").unwrap().requests["cpu"].clone(), answer.revision);
     }
 
-    fn admit(&self, cpu: &str) -> Template {
+    fn admit(&self, cpu: &str) -> TemplateResources {
         let mut world = self.0.lock().unwrap();
-        if world.looks_until_active == 0 {
+        if world.requests_until_active == 0 {
             world.active = world.policy.clone();
         }
-        world.looks_until_active = world.looks_until_active.saturating_sub(1);
+        world.requests_until_active = world.requests_until_active.saturating_sub(1);
         let came = template(cpu, world.carries.as_deref());
         match &world.active {
             Some(draft) if draft.blocks.from["app"].contains(came.get("app").unwrap()) => {
@@ -62,44 +66,52 @@ impl Memory {
     }
 }
 
-impl Policies for Memory {
-    fn template<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<Template>, ClusterError>> {
+impl PolicyClient for FakePolicyClient {
+    fn template<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
         let world = self.0.lock().unwrap();
         let seen = template(&world.cpu, world.carries.as_deref());
         async move { Ok(Some(seen)) }.boxed()
     }
 
-    fn probe<'a>(&'a self, _: &'a WorkloadRef, probe: &'a Probe) -> Asked<'a, Template> {
+    fn probe<'a>(&'a self, _: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources> {
         let live = self.0.lock().unwrap().cpu.clone();
         let sent = probe.0.as_array().unwrap().iter().find_map(|one| one["value"]["requests"]["cpu"].as_str());
         let answer = self.admit(sent.unwrap_or(&live));
         async move { Ok(Ok(answer)) }.boxed()
     }
 
-    fn born<'a>(&'a self, _: &'a WorkloadRef, _: &'a str, _: Option<&'a Template>) -> Asked<'a, Template> {
+    fn dry_run_create_pod<'a>(
+        &'a self,
+        _: &'a WorkloadRef,
+        _: &'a str,
+        _: Option<&'a TemplateResources>,
+    ) -> AdmissionFuture<'a, TemplateResources> {
         unreachable!("no pods here")
     }
 
-    fn installed<'a>(&'a self, _: Option<&'a WorkloadRef>) -> BoxFuture<'a, Result<Vec<Installed>, ClusterError>> {
+    fn installed<'a>(
+        &'a self,
+        _: Option<&'a WorkloadRef>,
+    ) -> BoxFuture<'a, Result<Vec<InstalledPolicy>, ClusterError>> {
         let policy = self.0.lock().unwrap().policy.clone().map(|draft| {
             let text = draft.text.split("\n---\n").next().unwrap().to_owned();
-            Installed::of(&serde_saphyr::from_str::<Value>(&text).unwrap(), true).unwrap()
+            InstalledPolicy::of(&serde_saphyr::from_str::<Value>(&text).unwrap(), true).unwrap()
         });
         async move { Ok(policy.into_iter().collect()) }.boxed()
     }
 
-    fn put<'a>(&'a self, draft: &'a Draft) -> Asked<'a, ()> {
+    fn put<'a>(&'a self, draft: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
         let mut world = self.0.lock().unwrap();
-        let answer = if world.refuses { Err(Refused("not here".into())) } else { Ok(()) };
+        let answer = if world.refuses { Err(AdmissionRejection("not here".into())) } else { Ok(()) };
         if answer.is_ok() {
-            (world.policy, world.looks_until_active) = (Some(draft.clone()), 4);
+            (world.policy, world.requests_until_active) = (Some(draft.clone()), 4);
         }
         async move { Ok(answer) }.boxed()
     }
 
-    fn remove<'a>(&'a self, _: Form, _: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
+    fn remove<'a>(&'a self, _: PolicyType, _: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         let mut world = self.0.lock().unwrap();
-        (world.policy, world.looks_until_active) = (None, 4);
+        (world.policy, world.requests_until_active) = (None, 4);
         async { Ok(()) }.boxed()
     }
 }
@@ -108,16 +120,16 @@ fn web() -> WorkloadRef {
     WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() }
 }
 
-fn order(cpu: &str, revision: &str) -> Order {
+fn order(cpu: &str, revision: &str) -> PersistRequest {
     let target = containers(&[("app", &format!("requests.cpu={cpu}"))]);
-    Order {
+    PersistRequest {
         workload: web(),
         uid: "w".into(),
         revision: revision.into(),
         mode: Persist::AdmissionOnNextPodTemplateChange,
         warn: false,
         by: "ana@laptop".into(),
-        proven: target.clone(),
+        validated: target.clone(),
         target,
         owners: std::collections::BTreeSet::new(),
     }
@@ -125,42 +137,42 @@ fn order(cpu: &str, revision: &str) -> Order {
 
 #[tokio::test(start_paused = true)]
 async fn installation_waits_until_the_policy_is_active() {
-    let memory = Memory::with("100m", None);
-    assert_eq!(keep(&memory, &order("250m", "aaaa")).await, Kept::Waiting);
+    let memory = FakePolicyClient::with("100m", None);
+    assert_eq!(install_policies(&memory, &order("250m", "aaaa")).await, PersistOutcome::Pending);
     assert!(memory.0.lock().unwrap().active.is_some());
     memory.change("100m");
     assert_eq!(memory.0.lock().unwrap().cpu, "250m");
     // The template now has the values.
-    assert_eq!(keep(&memory, &order("250m", "aaaa")).await, Kept::Carried);
+    assert_eq!(install_policies(&memory, &order("250m", "aaaa")).await, PersistOutcome::InTemplate);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_policy_leaves_nothing() {
-    let memory = Memory::with("100m", None);
+    let memory = FakePolicyClient::with("100m", None);
     memory.0.lock().unwrap().refuses = true;
-    let kept = keep(&memory, &order("250m", "aaaa")).await;
-    assert_eq!(kept, Kept::Failed { message: "not here".into(), left: false });
+    let kept = install_policies(&memory, &order("250m", "aaaa")).await;
+    assert_eq!(kept, PersistOutcome::Failed { message: "not here".into(), leftovers: false });
     assert!(memory.0.lock().unwrap().policy.is_none());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pending_policy_is_removed_and_verified_gone() {
-    let memory = Memory::with("100m", None);
-    keep(&memory, &order("250m", "aaaa")).await;
-    assert_eq!(clear_waiting(&memory, &web(), None).await.unwrap(), Some("aaaa".to_owned()));
+    let memory = FakePolicyClient::with("100m", None);
+    install_policies(&memory, &order("250m", "aaaa")).await;
+    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("aaaa".to_owned()));
     assert!(memory.0.lock().unwrap().active.is_none());
-    assert_eq!(clear_waiting(&memory, &web(), None).await.unwrap(), None);
+    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn removing_a_pending_revision_keeps_the_persisted_one() {
-    let memory = Memory::with("100m", None);
-    keep(&memory, &order("250m", "aaaa")).await;
+    let memory = FakePolicyClient::with("100m", None);
+    install_policies(&memory, &order("250m", "aaaa")).await;
     memory.change("100m");
     // The revision is in the template, so nothing is pending.
-    assert_eq!(clear_waiting(&memory, &web(), None).await.unwrap(), None);
-    assert_eq!(keep(&memory, &order("300m", "bbbb")).await, Kept::Waiting);
-    assert_eq!(clear_waiting(&memory, &web(), None).await.unwrap(), Some("bbbb".to_owned()));
+    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), None);
+    assert_eq!(install_policies(&memory, &order("300m", "bbbb")).await, PersistOutcome::Pending);
+    assert_eq!(remove_pending_policy(&memory, &web(), None).await.unwrap(), Some("bbbb".to_owned()));
     memory.change("100m");
     let world = memory.0.lock().unwrap();
     assert_eq!((world.cpu.as_str(), world.carries.as_deref()), ("250m", Some("aaaa")));

@@ -25,16 +25,16 @@ mod startup;
 mod traffic;
 mod watch;
 
-pub use adopt::Door;
+pub use adopt::DeployGate;
 pub use before_adopt::Adoptable;
-pub use drive::Evicts;
-pub use hold::{Hold, HoldError, Holder, Waits, acquire};
-pub use journal::{Appended, Journal};
-pub use keep::{clear, clear_waiting, keep, next_change};
-pub use operate::{Decide, Failed, Intention, Operator};
-pub use past::look_back;
-pub use traffic::Traffic;
-pub use watch::{Reader, Show, at_work};
+pub use drive::PodEvictor;
+pub use hold::{AcquireWait, HeldLease, LeaseError, ProcessIdentity, acquire};
+pub use journal::{AppendResult, Journal};
+pub use keep::{install_policies, pending_revision, remove_pending_policy, remove_policies};
+pub use operate::{FirstEntriesFn, RunError, RunRequest, Runner};
+pub use past::query_usage_history;
+pub use traffic::InFlightByNode;
+pub use watch::{StatusCallback, StatusReader, lease_holder};
 
 use jiff::Timestamp;
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ async fn until(deadline: Option<Instant>) {
 }
 
 /// The event callback.
-pub type Report<'a> = &'a mut dyn FnMut(Timestamp, &Event);
+pub type RunEventSink<'a> = &'a mut dyn FnMut(Timestamp, &Event);
 
 /// An error that prevents a run from concluding. A rejected or failed rollout is a result, not an error.
 #[derive(Debug, thiserror::Error)]

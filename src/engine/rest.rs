@@ -5,24 +5,24 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The delay as a multiple of the reconcile duration.
-const TIMES: u32 = 40;
-const LONGEST: Duration = Duration::from_millis(100);
+const DELAY_FACTOR: u32 = 40;
+const MAX_DELAY: Duration = Duration::from_millis(100);
 
-pub(super) struct Rest {
+pub(super) struct Debounce {
     /// The earliest time of the next reconcile.
     pub until: Instant,
-    last_look: Duration,
+    last_duration: Duration,
 }
 
-impl Rest {
-    pub fn over(now: Instant) -> Self {
-        Self { until: now, last_look: Duration::ZERO }
+impl Debounce {
+    pub fn new(now: Instant) -> Self {
+        Self { until: now, last_duration: Duration::ZERO }
     }
 
     /// Uses the shorter of the last two durations, because CPU contention inflates single samples.
     pub fn begin(&mut self, now: Instant, look: Duration) {
-        let before = std::mem::replace(&mut self.last_look, look);
-        self.until = now + (look.min(before) * TIMES).min(LONGEST);
+        let before = std::mem::replace(&mut self.last_duration, look);
+        self.until = now + (look.min(before) * DELAY_FACTOR).min(MAX_DELAY);
     }
 }
 
@@ -40,7 +40,7 @@ mod tests {
     #[case::after_a_slow_reconcile(&[100, 9_000, 100], 4)]
     fn the_delay_scales_with_reconcile_time(#[case] looks_in_micros: &[u64], #[case] millis: u64) {
         let now = Instant::now();
-        let mut rest = Rest::over(now);
+        let mut rest = Debounce::new(now);
         for look in looks_in_micros {
             rest.begin(now, Duration::from_micros(*look));
         }

@@ -4,40 +4,40 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::core::time::Steady;
+use crate::core::time::ConnectedInstant;
 
 #[derive(Debug)]
-pub(super) struct SeenTime {
+pub(super) struct ConnectedClock {
     last: Instant,
-    seen: Duration,
+    elapsed: Duration,
     /// Time counted before an outage was detected, to be deducted later.
-    owed: Duration,
-    blind: bool,
+    overcounted: Duration,
+    disconnected: bool,
 }
 
-impl SeenTime {
+impl ConnectedClock {
     pub(super) fn new() -> Self {
-        Self { last: Instant::now(), seen: Duration::ZERO, owed: Duration::ZERO, blind: false }
+        Self { last: Instant::now(), elapsed: Duration::ZERO, overcounted: Duration::ZERO, disconnected: false }
     }
 
-    /// Advances the clock, once per reconcile. `blind` is set during an outage, which began at `heard`. A gap of
+    /// Advances the clock, once per reconcile. `disconnected` is set during an outage, which began at `heard`. A gap of
     /// `longest_gap` or more means that the process was suspended, and does not count.
-    pub(super) fn pass(&mut self, blind: bool, heard: Instant, longest_gap: Duration) {
+    pub(super) fn advance(&mut self, blind: bool, heard: Instant, longest_gap: Duration) {
         let now = Instant::now();
         let gap = now.duration_since(std::mem::replace(&mut self.last, now));
-        if blind && !self.blind {
-            self.owed += now.saturating_duration_since(heard).min(longest_gap);
+        if blind && !self.disconnected {
+            self.overcounted += now.saturating_duration_since(heard).min(longest_gap);
         }
-        if !blind && !self.blind && gap < longest_gap {
-            let paid = self.owed.min(gap);
-            self.owed -= paid;
-            self.seen += gap.saturating_sub(paid);
+        if !blind && !self.disconnected && gap < longest_gap {
+            let paid = self.overcounted.min(gap);
+            self.overcounted -= paid;
+            self.elapsed += gap.saturating_sub(paid);
         }
-        self.blind = blind;
+        self.disconnected = blind;
     }
 
-    pub(super) fn now(&self) -> Steady {
-        Steady::after_start(self.seen)
+    pub(super) fn now(&self) -> ConnectedInstant {
+        ConnectedInstant::after_start(self.elapsed)
     }
 }
 
@@ -47,15 +47,15 @@ mod tests {
 
     const GAP: Duration = Duration::from_secs(5);
 
-    async fn later(time: &mut SeenTime, seconds: u64, blind: bool, heard: Instant) -> u64 {
+    async fn later(time: &mut ConnectedClock, seconds: u64, blind: bool, heard: Instant) -> u64 {
         tokio::time::advance(Duration::from_secs(seconds)).await;
-        time.pass(blind, heard, GAP);
-        time.now().since(Steady::default()).as_secs()
+        time.advance(blind, heard, GAP);
+        time.now().since(ConnectedInstant::default()).as_secs()
     }
 
     #[tokio::test(start_paused = true)]
     async fn time_advances_only_while_connected() {
-        let (mut time, start) = (SeenTime::new(), Instant::now());
+        let (mut time, start) = (ConnectedClock::new(), Instant::now());
         assert_eq!(later(&mut time, 2, false, start).await, 2);
         let heard = Instant::now();
         assert_eq!(later(&mut time, 3, false, heard).await, 5);

@@ -1,33 +1,32 @@
 //! Preflight reads for the startup check: permissions, and what makes a mode unsafe.
 
-use super::before::{Before, NoFacts};
-use crate::cluster::evict_rights::rights_to;
+use super::before::{PreflightFailure, PreflightRunner};
+use crate::cluster::evict_rights::permissions_to_evict;
 use crate::cluster::lifecycle::Lifecycle as _;
-use crate::cluster::rights::{Purpose, rights_for};
+use crate::cluster::rights::{RbacFeature, permissions_for};
 use crate::cluster::{Cluster as _, KubeLifecycle};
-use crate::core::before::Decided;
-use crate::core::before::LackOf;
+use crate::core::before::PermissionPurpose;
+use crate::core::before::RunSpec;
 use crate::core::eviction::event::Mode;
-use crate::core::evidence::preflight::Safety;
+use crate::core::evidence::preflight::SafetyChecks;
 use crate::core::evidence::recheck::unhealthy_pods;
 use crate::core::journal::Record;
-use crate::core::objection::Objection;
+use crate::core::objection::PreflightError;
 use crate::core::pod::PodView;
 use crate::core::resources::ContainerResources;
 use crate::core::startup::{StartupMode, preflight};
 use crate::core::workload::WorkloadView;
 
-impl Before<'_> {
+impl PreflightRunner<'_> {
     pub(super) async fn safety(
         &self,
         workload: &WorkloadView,
         record: &Record,
         pods: &[PodView],
-        decided: &Decided,
-    ) -> Result<Safety, NoFacts> {
-        let (values, mode, now) =
-            (decided.recommendation.containers(), decided.policy.verify_startup, self.clock.now());
-        Ok(Safety {
+        spec: &RunSpec,
+    ) -> Result<SafetyChecks, PreflightFailure> {
+        let (values, mode, now) = (spec.recommendation.containers(), spec.policy.verify_startup, self.clock.now());
+        Ok(SafetyChecks {
             startup_refusal: self.startup_refusal(workload, values, mode).await?,
             startup_warning: preflight::warning(mode, workload, values, pods),
             unhealthy: unhealthy_pods(
@@ -43,15 +42,15 @@ impl Before<'_> {
         &self,
         namespace: &str,
         mode: Option<StartupMode>,
-    ) -> Result<(), NoFacts> {
+    ) -> Result<(), PreflightFailure> {
         let Some(mode) = mode else { return Ok(()) };
-        let mut permissions = rights_for(Purpose::VerifyStartup);
+        let mut permissions = permissions_for(RbacFeature::VerifyStartup);
         if mode == StartupMode::Replace {
             let has_lifecycle_api = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
             permissions.retain(|permission| permission.verb == "delete");
-            permissions.extend(rights_to(if has_lifecycle_api { Mode::Request } else { Mode::Api }));
+            permissions.extend(permissions_to_evict(if has_lifecycle_api { Mode::Request } else { Mode::Api }));
         }
-        self.expect(namespace, &permissions, LackOf::Work).await
+        self.require_permissions(namespace, &permissions, PermissionPurpose::Run).await
     }
 
     /// Why the check cannot run in this mode.
@@ -60,7 +59,7 @@ impl Before<'_> {
         workload: &WorkloadView,
         values: &ContainerResources,
         mode: Option<StartupMode>,
-    ) -> Result<Option<Objection>, NoFacts> {
+    ) -> Result<Option<PreflightError>, PreflightFailure> {
         let reference = &workload.reference;
         Ok(match mode {
             None => None,

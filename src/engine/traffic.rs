@@ -7,24 +7,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::core::workload::WorkloadRef;
 
 /// Pods by node.
-type Flying = BTreeMap<Arc<str>, usize>;
+type ResizesPerNode = BTreeMap<Arc<str>, usize>;
 
 #[derive(Debug, Default)]
-pub struct Traffic(Mutex<BTreeMap<WorkloadRef, Flying>>);
+pub struct InFlightByNode(Mutex<BTreeMap<WorkloadRef, ResizesPerNode>>);
 
-impl Traffic {
+impl InFlightByNode {
     /// The resizes in flight for other workloads.
-    pub fn others(&self, workload: &WorkloadRef) -> Flying {
+    pub fn others(&self, workload: &WorkloadRef) -> ResizesPerNode {
         let all = self.lock();
         let others = all.iter().filter(|(run, _)| *run != workload).flat_map(|(_, flying)| flying);
-        others.fold(Flying::new(), |mut sum, (node, count)| {
+        others.fold(ResizesPerNode::new(), |mut sum, (node, count)| {
             *sum.entry(Arc::clone(node)).or_default() += count;
             sum
         })
     }
 
     /// Sets a workload's resizes in flight. An empty map removes its entry.
-    pub fn note(&self, workload: &WorkloadRef, flying: Flying) {
+    pub fn set(&self, workload: &WorkloadRef, flying: ResizesPerNode) {
         if flying.is_empty() {
             self.lock().remove(workload);
         } else {
@@ -32,7 +32,7 @@ impl Traffic {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<WorkloadRef, Flying>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<WorkloadRef, ResizesPerNode>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -46,12 +46,12 @@ mod tests {
     fn a_run_sees_only_the_resizes_of_other_runs() {
         let workload =
             |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
-        let flying = |count| Flying::from([(Arc::from("node-a"), count)]);
-        let traffic = Traffic::default();
-        traffic.note(&workload("a"), flying(2));
-        traffic.note(&workload("b"), flying(3));
+        let flying = |count| ResizesPerNode::from([(Arc::from("node-a"), count)]);
+        let traffic = InFlightByNode::default();
+        traffic.set(&workload("a"), flying(2));
+        traffic.set(&workload("b"), flying(3));
         assert_eq!((traffic.others(&workload("a")), traffic.others(&workload("c"))), (flying(3), flying(5)));
-        traffic.note(&workload("b"), Flying::new());
-        assert_eq!(traffic.others(&workload("a")), Flying::new());
+        traffic.set(&workload("b"), ResizesPerNode::new());
+        assert_eq!(traffic.others(&workload("a")), ResizesPerNode::new());
     }
 }

@@ -10,40 +10,48 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::lines::Lines;
-use super::{Ended, Hook, Job, Line};
-use crate::core::eviction::duty::Ending;
+use super::{Hook, HookInput, HookLine, HookResult};
+use crate::core::eviction::duty::HookOutcome;
 
 /// `EX_TEMPFAIL` from sysexits.h.
-const LATER: i32 = 75;
+const EX_TEMPFAIL: i32 = 75;
 
 /// Grace period between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// How long to keep reading output that child processes hold open after the command exits.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shell command line.
 #[derive(Clone, Debug)]
 pub struct Command(pub String);
 
 impl Hook for Command {
-    async fn run(&self, job: &Job, output: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
+    async fn run(
+        &self,
+        job: &HookInput,
+        output: mpsc::UnboundedSender<HookLine>,
+        stop: oneshot::Receiver<()>,
+    ) -> HookResult {
         let mut child = match self.start(job) {
             Ok(child) => child,
             Err(error) => {
-                return Ended { how: Ending::Later, message: format!("the command could not be started: {error}") };
+                return HookResult {
+                    outcome: HookOutcome::Retry,
+                    message: format!("the command could not be started: {error}"),
+                };
             }
         };
-        let group = Group::of(&child);
+        let group = ProcessGroup::of(&child);
         let (out, err) = (child.stdout.take(), child.stderr.take());
         let mut reading = Box::pin(async { tokio::join!(read(out, false, &output), read(err, true, &output)) });
         let stopped_at = OnceLock::new();
         let mut stopping = Box::pin(async {
             let _ = stop.await;
             let _ = stopped_at.set(Instant::now());
-            group.end(false);
+            group.signal(false);
             tokio::time::sleep(GRACE).await;
-            group.end(true);
+            group.signal(true);
             std::future::pending::<()>().await;
         });
         let mut last = None;
@@ -56,11 +64,14 @@ impl Hook for Command {
         };
         // The shell exits before its children, which may still be cleaning up.
         let rest = stopped_at.get().map_or(Duration::ZERO, |at| GRACE.saturating_sub(at.elapsed()));
-        let gone = tokio::time::timeout(rest, group.gone());
+        let gone = tokio::time::timeout(rest, group.wait_empty());
         let words = async {
             match last {
                 Some(last) => last,
-                None => tokio::time::timeout(rest.max(LAST_WORDS), reading).await.ok().and_then(|(_, aside)| aside),
+                None => tokio::time::timeout(rest.max(OUTPUT_DRAIN_TIMEOUT), reading)
+                    .await
+                    .ok()
+                    .and_then(|(_, aside)| aside),
             }
         };
         let (_, last) = tokio::join!(gone, words);
@@ -69,7 +80,7 @@ impl Hook for Command {
 }
 
 impl Command {
-    fn start(&self, job: &Job) -> std::io::Result<Child> {
+    fn start(&self, job: &HookInput) -> std::io::Result<Child> {
         let (shell, flag) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
         let mut command = tokio::process::Command::new(shell);
         command.arg(flag).arg(&self.0).envs(job.variables());
@@ -82,32 +93,32 @@ impl Command {
 }
 
 /// Maps the exit status to a result. `aside` is the last line on stderr.
-fn ended(status: std::io::Result<ExitStatus>, aside: Option<String>) -> Ended {
-    let (how, what) = match status {
-        Ok(status) if status.success() => return Ended { how: Ending::Done, message: String::new() },
-        Ok(status) if status.code() == Some(LATER) => (Ending::Later, "temporary failure".to_owned()),
-        Ok(status) if status.code().is_none() => (Ending::Later, format!("the command was killed: {status}")),
-        Ok(status) => (Ending::Declined, format!("declined with {status}")),
-        Err(error) => (Ending::Later, format!("cannot get the command's exit status: {error}")),
+fn ended(status: std::io::Result<ExitStatus>, aside: Option<String>) -> HookResult {
+    let (outcome, what) = match status {
+        Ok(status) if status.success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
+        Ok(status) if status.code() == Some(EX_TEMPFAIL) => (HookOutcome::Retry, "temporary failure".to_owned()),
+        Ok(status) if status.code().is_none() => (HookOutcome::Retry, format!("the command was killed: {status}")),
+        Ok(status) => (HookOutcome::Declined, format!("declined with {status}")),
+        Err(error) => (HookOutcome::Retry, format!("cannot get the command's exit status: {error}")),
     };
     let message = aside.map_or(what.clone(), |aside| format!("{what}: {aside}"));
-    Ended { how, message }
+    HookResult { outcome, message }
 }
 
 /// Forwards a stream's lines and returns the last one.
 async fn read(
     stream: Option<impl AsyncRead + Unpin>,
-    aside: bool,
-    output: &mpsc::UnboundedSender<Line>,
+    local_only: bool,
+    output: &mpsc::UnboundedSender<HookLine>,
 ) -> Option<String> {
     let mut stream = stream?;
     let (mut lines, mut buffer, mut last) = (Lines::default(), [0; 4096], None);
     loop {
         let count = stream.read(&mut buffer).await.unwrap_or(0);
-        let whole = if count == 0 { lines.rest().into_iter().collect() } else { lines.push(&buffer[..count]) };
+        let whole = if count == 0 { lines.flush().into_iter().collect() } else { lines.push(&buffer[..count]) };
         for text in whole {
             last = Some(text.clone());
-            let _ = output.send(Line { text, aside });
+            let _ = output.send(HookLine { text, local_only });
         }
         if count == 0 {
             return last;
@@ -116,12 +127,12 @@ async fn read(
 }
 
 /// The command's process group, killed on drop.
-struct Group {
+struct ProcessGroup {
     #[cfg(unix)]
     leader: Option<rustix::process::Pid>,
 }
 
-impl Group {
+impl ProcessGroup {
     #[cfg(unix)]
     fn of(child: &Child) -> Self {
         let id = child.id().and_then(|id| i32::try_from(id).ok());
@@ -134,7 +145,7 @@ impl Group {
     }
 
     /// Waits until the group is empty.
-    async fn gone(&self) {
+    async fn wait_empty(&self) {
         #[cfg(unix)]
         while self.leader.is_some_and(|leader| rustix::process::test_kill_process_group(leader).is_ok()) {
             // There is no notification for an empty process group, so poll.
@@ -143,7 +154,7 @@ impl Group {
     }
 
     /// Sends SIGTERM, or SIGKILL if `force` is set.
-    fn end(&self, force: bool) {
+    fn signal(&self, force: bool) {
         #[cfg(unix)]
         if let Some(leader) = self.leader {
             use rustix::process::{Signal, kill_process_group};
@@ -155,8 +166,8 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        self.end(true);
+        self.signal(true);
     }
 }

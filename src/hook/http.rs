@@ -4,8 +4,8 @@ use reqwest::{Client, StatusCode, Url};
 use tokio::sync::{mpsc, oneshot};
 
 use super::lines::Lines;
-use super::{Ended, Hook, Job, Line};
-use crate::core::eviction::duty::Ending;
+use super::{Hook, HookInput, HookLine, HookResult};
+use crate::core::eviction::duty::HookOutcome;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
@@ -35,8 +35,8 @@ impl Endpoint {
         Ok(Self { url, client: client.map_err(EndpointError::Client)? })
     }
 
-    async fn ask(&self, job: &Job, output: &mpsc::UnboundedSender<Line>) -> Ended {
-        let later = |message: String| Ended { how: Ending::Later, message };
+    async fn post(&self, job: &HookInput, output: &mpsc::UnboundedSender<HookLine>) -> HookResult {
+        let later = |message: String| HookResult { outcome: HookOutcome::Retry, message };
         let mut answer = match self.client.post(self.url.clone()).json(&job.json()).send().await {
             Ok(answer) => answer,
             Err(error) => return later(format!("request failed: {}", error.without_url())),
@@ -46,12 +46,12 @@ impl Endpoint {
         loop {
             let (whole, is_end) = match answer.chunk().await {
                 Ok(Some(bytes)) => (lines.push(&bytes), false),
-                Ok(None) => (lines.rest().into_iter().collect(), true),
+                Ok(None) => (lines.flush().into_iter().collect(), true),
                 Err(error) => return later(format!("the response was interrupted: {}", error.without_url())),
             };
             for text in whole {
                 last = Some(text.clone());
-                let _ = output.send(Line { text, aside: !status.is_success() });
+                let _ = output.send(HookLine { text, local_only: !status.is_success() });
             }
             if is_end {
                 break;
@@ -62,23 +62,28 @@ impl Endpoint {
 }
 
 impl Hook for Endpoint {
-    async fn run(&self, job: &Job, output: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
+    async fn run(
+        &self,
+        job: &HookInput,
+        output: mpsc::UnboundedSender<HookLine>,
+        stop: oneshot::Receiver<()>,
+    ) -> HookResult {
         tokio::select! {
-            ended = self.ask(job, &output) => ended,
+            ended = self.post(job, &output) => ended,
             // Closing the connection tells the server to stop.
-            _ = stop => Ended { how: Ending::Later, message: "stopped".to_owned() },
+            _ = stop => HookResult { outcome: HookOutcome::Retry, message: "stopped".to_owned() },
         }
     }
 }
 
 /// Maps the response status to a result.
-fn ended(status: StatusCode, last: Option<String>) -> Ended {
-    let (how, what) = match status {
-        status if status.is_success() => return Ended { how: Ending::Done, message: String::new() },
+fn ended(status: StatusCode, last: Option<String>) -> HookResult {
+    let (outcome, what) = match status {
+        status if status.is_success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
         StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {
-            (Ending::Later, format!("temporary failure ({status})"))
+            (HookOutcome::Retry, format!("temporary failure ({status})"))
         }
-        status => (Ending::Declined, format!("declined with {status}")),
+        status => (HookOutcome::Declined, format!("declined with {status}")),
     };
-    Ended { how, message: last.map_or(what.clone(), |last| format!("{what}: {last}")) }
+    HookResult { outcome, message: last.map_or(what.clone(), |last| format!("{what}: {last}")) }
 }

@@ -1,12 +1,12 @@
 //! A line splitter with bounded memory.
 
 /// Maximum line length in bytes; the rest is dropped. A status message has at most 4000 characters.
-const LONGEST: usize = 4000 * 4;
+const MAX_LINE_LEN: usize = 4000 * 4;
 
 /// Splits bytes into lines. A carriage return also ends a line, because progress bars use it.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
-    begun: Vec<u8>,
+    partial: Vec<u8>,
 }
 
 impl Lines {
@@ -15,8 +15,8 @@ impl Lines {
         let mut whole = Vec::new();
         for byte in bytes {
             match byte {
-                b'\n' | b'\r' => whole.extend(self.rest()),
-                byte if self.begun.len() < LONGEST => self.begun.push(*byte),
+                b'\n' | b'\r' => whole.extend(self.flush()),
+                byte if self.partial.len() < MAX_LINE_LEN => self.partial.push(*byte),
                 _ => {}
             }
         }
@@ -24,8 +24,8 @@ impl Lines {
     }
 
     /// Returns the unterminated last line.
-    pub(super) fn rest(&mut self) -> Option<String> {
-        let bytes = std::mem::take(&mut self.begun);
+    pub(super) fn flush(&mut self) -> Option<String> {
+        let bytes = std::mem::take(&mut self.partial);
         let line = String::from_utf8_lossy(&bytes).trim().to_owned();
         (!line.is_empty()).then_some(line)
     }
@@ -40,8 +40,8 @@ mod tests {
         let mut lines = Lines::default();
         assert_eq!(lines.push(b"one\ntw"), ["one"]);
         assert_eq!(lines.push(b"o\r10 %\r\n\n"), ["two", "10 %"]);
-        assert_eq!(lines.push(&vec![b'x'; LONGEST * 2]), Vec::<String>::new());
-        assert_eq!(lines.rest().map(|line| line.len()), Some(LONGEST));
-        assert_eq!(lines.rest(), None);
+        assert_eq!(lines.push(&vec![b'x'; MAX_LINE_LEN * 2]), Vec::<String>::new());
+        assert_eq!(lines.flush().map(|line| line.len()), Some(MAX_LINE_LEN));
+        assert_eq!(lines.flush(), None);
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use self::command::Command;
 pub use self::http::{Endpoint, EndpointError};
-use crate::core::eviction::duty::Ending;
+use crate::core::eviction::duty::HookOutcome;
 use crate::core::eviction::objects::{EvictionView, TargetPod};
 
 /// The work that a responder does for a pod.
@@ -19,30 +19,30 @@ pub trait Hook: Send + Sync {
     /// Runs the hook once, sending its lines to `output`. Returns soon after `stop` is signaled or dropped.
     fn run(
         &self,
-        job: &Job,
-        output: mpsc::UnboundedSender<Line>,
+        job: &HookInput,
+        output: mpsc::UnboundedSender<HookLine>,
         stop: oneshot::Receiver<()>,
-    ) -> impl Future<Output = Ended> + Send;
+    ) -> impl Future<Output = HookResult> + Send;
 }
 
 /// One line of hook output.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Line {
+pub struct HookLine {
     pub text: String,
     /// Logged locally and not reported to the cluster, like stderr.
-    pub aside: bool,
+    pub local_only: bool,
 }
 
 /// The outcome of a hook run, with the reason for a failure.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Ended {
-    pub how: Ending,
+pub struct HookResult {
+    pub outcome: HookOutcome,
     pub message: String,
 }
 
 /// The input of a hook run.
 #[derive(Clone, Debug)]
-pub struct Job {
+pub struct HookInput {
     pub responder: Box<str>,
     pub namespace: Box<str>,
     pub pod: TargetPod,
@@ -51,7 +51,7 @@ pub struct Job {
     pub attempt: u32,
 }
 
-impl Job {
+impl HookInput {
     /// The input as environment variables.
     fn variables(&self) -> Vec<(&'static str, String)> {
         let (pod, eviction) = (&self.pod, &self.eviction);

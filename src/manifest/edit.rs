@@ -6,8 +6,8 @@ use std::ops::Range;
 use super::find::field;
 use super::tree::{Document, Entry, Node, Quotes, Value};
 use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::{Key, Resources};
-use crate::source::complaint::Fault;
+use crate::core::resources::{ResourceKey, Resources};
+use crate::source::complaint::InputError;
 
 /// A byte range and its replacement.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,19 +17,21 @@ pub struct Edit {
 }
 
 /// `requests` and `limits`, each with its keys.
-const PARTS: [(&str, [Key; 2]); 2] =
-    [("requests", [Key::RequestsCpu, Key::RequestsMemory]), ("limits", [Key::LimitsCpu, Key::LimitsMemory])];
+const PARTS: [(&str, [ResourceKey; 2]); 2] = [
+    ("requests", [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]),
+    ("limits", [ResourceKey::LimitsCpu, ResourceKey::LimitsMemory]),
+];
 
 /// The indentation of a new nested block.
-const STEP: usize = 2;
+const INDENT: usize = 2;
 
 /// The container's resources. An invalid quantity counts as absent and is replaced.
-pub fn read(container: &Node) -> Result<Resources, Fault> {
+pub fn read(container: &Node) -> Result<Resources, InputError> {
     field(container, "resources")?.map_or(Ok(Resources::default()), read_block)
 }
 
 /// Reads a map of `requests` and `limits`.
-pub fn read_block(block: &Node) -> Result<Resources, Fault> {
+pub fn read_block(block: &Node) -> Result<Resources, InputError> {
     let mut have = Resources::default();
     for (part, keys) in PARTS {
         let Some(amounts) = field(block, part)? else { continue };
@@ -41,7 +43,7 @@ pub fn read_block(block: &Node) -> Result<Resources, Fault> {
     Ok(have)
 }
 
-fn parse(key: Key, text: &str) -> Option<u64> {
+fn parse(key: ResourceKey, text: &str) -> Option<u64> {
     if key.is_cpu() {
         Millicores::parse(text).ok().map(Millicores::get)
     } else {
@@ -49,7 +51,7 @@ fn parse(key: Key, text: &str) -> Option<u64> {
     }
 }
 
-const fn name(key: Key) -> &'static str {
+const fn name(key: ResourceKey) -> &'static str {
     if key.is_cpu() { "cpu" } else { "memory" }
 }
 
@@ -61,22 +63,24 @@ pub struct Writer<'a> {
 
 impl Writer<'_> {
     /// The edits that set `changes` on a container. Edits at the same offset apply in the order returned.
-    pub fn edits(&self, container: &Node, changes: &Resources) -> Result<Vec<Edit>, Fault> {
-        self.own(container)?;
+    pub fn edits(&self, container: &Node, changes: &Resources) -> Result<Vec<Edit>, InputError> {
+        self.reject_anchor(container)?;
         match container.entry("resources") {
             None => Ok(vec![self.insert_resources(container, changes)?]),
-            Some(block) => self.block(block, changes, speaks_json(container)),
+            Some(block) => self.block(block, changes, uses_json_style(container)),
         }
     }
 
     /// Like `edits`, for the block at `path` below a map. Missing keys are created.
-    pub fn edits_below(&self, map: &Node, path: &[&str], changes: &Resources) -> Result<Vec<Edit>, Fault> {
-        self.own(map)?;
+    pub fn edits_below(&self, map: &Node, path: &[&str], changes: &Resources) -> Result<Vec<Edit>, InputError> {
+        self.reject_anchor(map)?;
         let Some((first, rest)) = path.split_first() else { return Ok(Vec::new()) };
-        let json = speaks_json(map);
+        let json = uses_json_style(map);
         let is_flow = matches!(map.value, Value::Map { flow: true, .. });
         let in_one_line = |keys: &[&str]| {
-            keys.iter().rev().fold(flow(changes, json), |inner, key| format!("{{{}: {inner}}}", word(key, json)))
+            keys.iter()
+                .rev()
+                .fold(flow(changes, json), |inner, key| format!("{{{}: {inner}}}", quote_if_json(key, json)))
         };
         match map.entry(first) {
             Some(entry) if rest.is_empty() => self.block(entry, changes, json),
@@ -84,17 +88,19 @@ impl Writer<'_> {
             Some(entry) if entry.value.value == Value::Null || entry.value.is_empty_map() => {
                 Ok(vec![self.replace_empty(entry, &in_one_line(rest))])
             }
-            Some(entry) => Err(Fault::at(entry.value.place, format!("{first} is not a map"))),
-            None if is_flow => Ok(vec![self.append(map, &format!("{}: {}", word(first, json), in_one_line(rest)))]),
+            Some(entry) => Err(InputError::at(entry.value.place, format!("{first} is not a map"))),
+            None if is_flow => {
+                Ok(vec![self.append(map, &format!("{}: {}", quote_if_json(first, json), in_one_line(rest)))])
+            }
             None => Ok(vec![self.append(map, &block_below(path, changes, column(map), self.newline()))]),
         }
     }
 
-    fn block(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, Fault> {
-        self.own(&block.value)?;
+    fn block(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
+        self.reject_anchor(&block.value)?;
         if block.value.entries().is_empty() {
             if block.value.text().is_some() || !block.value.items().is_empty() {
-                return Err(Fault::at(block.value.place, format!("{} is not a map", block.name())));
+                return Err(InputError::at(block.value.place, format!("{} is not a map", block.name())));
             }
             return Ok(vec![self.replace_empty(block, &flow(changes, json))]);
         }
@@ -109,7 +115,7 @@ impl Writer<'_> {
             match block.value.entry(part) {
                 None => new.push(self.insert_part(&block.value, part, &values, json)),
                 Some(entry) => {
-                    self.own(&entry.value)?;
+                    self.reject_anchor(&entry.value)?;
                     edits.extend(self.amounts(entry, &values, json)?);
                 }
             }
@@ -119,15 +125,18 @@ impl Writer<'_> {
     }
 
     /// Fails if an alias refers to the node, because the edit would apply there too.
-    pub(super) fn own(&self, node: &Node) -> Result<(), Fault> {
-        if node.anchor != 0 && self.document.referred.contains(&node.anchor) {
-            return Err(Fault::at(node.place, "a YAML alias refers to this node; replace the alias with its values"));
+    pub(super) fn reject_anchor(&self, node: &Node) -> Result<(), InputError> {
+        if node.anchor != 0 && self.document.aliased_anchors.contains(&node.anchor) {
+            return Err(InputError::at(
+                node.place,
+                "a YAML alias refers to this node; replace the alias with its values",
+            ));
         }
         Ok(())
     }
 
     /// Updates and adds quantities in an existing `requests` or `limits`.
-    fn amounts(&self, part: &Entry, values: &[(Key, u64)], json: bool) -> Result<Vec<Edit>, Fault> {
+    fn amounts(&self, part: &Entry, values: &[(ResourceKey, u64)], json: bool) -> Result<Vec<Edit>, InputError> {
         if part.value.entries().is_empty() {
             return Ok(vec![self.replace_empty(part, &flow_amounts(values, json))]);
         }
@@ -136,21 +145,21 @@ impl Writer<'_> {
         for &(key, value) in values {
             let shown = key.exact(value);
             let Some(entry) = part.value.entry(name(key)) else {
-                let entry = format!("{}: {}", word(name(key), json), word(&shown, json));
+                let entry = format!("{}: {}", quote_if_json(name(key), json), quote_if_json(&shown, json));
                 new.push(self.append(&part.value, &entry));
                 continue;
             };
-            self.own(&entry.value)?;
+            self.reject_anchor(&entry.value)?;
             match &entry.value.value {
                 Value::Scalar { style: Quotes::Block, .. } | Value::List { .. } | Value::Map { .. } | Value::Alias => {
-                    return Err(Fault::at(entry.value.place, format!("{key} is not a single-line scalar")));
+                    return Err(InputError::at(entry.value.place, format!("{key} is not a single-line scalar")));
                 }
-                Value::Null => edits.push(self.replace_empty(entry, &word(&shown, json))),
+                Value::Null => edits.push(self.replace_empty(entry, &quote_if_json(&shown, json))),
                 Value::Scalar { style, .. } => {
                     let text = match style {
                         Quotes::Single => format!("'{shown}'"),
                         Quotes::Double => format!("\"{shown}\""),
-                        Quotes::None | Quotes::Block => word(&shown, json),
+                        Quotes::None | Quotes::Block => quote_if_json(&shown, json),
                     };
                     edits.push(Edit { bytes: entry.value.bytes.clone(), text });
                 }
@@ -171,25 +180,25 @@ impl Writer<'_> {
         Edit { bytes: entry.value.bytes.clone(), text: value.to_owned() }
     }
 
-    fn insert_part(&self, block: &Node, part: &str, values: &[(Key, u64)], json: bool) -> Edit {
+    fn insert_part(&self, block: &Node, part: &str, values: &[(ResourceKey, u64)], json: bool) -> Edit {
         if matches!(block.value, Value::Map { flow: true, .. }) {
-            return self.append(block, &format!("{}: {}", word(part, json), flow_amounts(values, json)));
+            return self.append(block, &format!("{}: {}", quote_if_json(part, json), flow_amounts(values, json)));
         }
-        let indent = column(block) + STEP;
+        let indent = column(block) + INDENT;
         self.append(block, &block_part(part, values, indent, self.newline()))
     }
 
     /// Inserts `resources` after `image`, or else after `name`.
-    fn insert_resources(&self, container: &Node, changes: &Resources) -> Result<Edit, Fault> {
+    fn insert_resources(&self, container: &Node, changes: &Resources) -> Result<Edit, InputError> {
         let Value::Map { entries, flow: false } = &container.value else {
-            let json = speaks_json(container);
-            let entry = format!("{}: {}", word("resources", json), flow(changes, json));
+            let json = uses_json_style(container);
+            let entry = format!("{}: {}", quote_if_json("resources", json), flow(changes, json));
             return Ok(self.append(container, &entry));
         };
         let one_line = |entry: &&Entry| matches!(&entry.value.value, Value::Scalar { style, text } if *style != Quotes::Block && !text.contains('\n'));
         let behind =
             ["image", "name"].iter().find_map(|name| entries.iter().find(|e| e.name() == *name).filter(one_line));
-        let behind = behind.ok_or_else(|| Fault::at(container.place, "this container has no single-line name"))?;
+        let behind = behind.ok_or_else(|| InputError::at(container.place, "this container has no single-line name"))?;
         let indent = column(container);
         let text = block_below(&["resources"], changes, indent, self.newline());
         Ok(self.new_line(behind.value.bytes.end, indent, &text))
@@ -225,7 +234,7 @@ pub fn newline(text: &str) -> &'static str {
     if text.find('\n').is_some_and(|at| text[..at].ends_with('\r')) { "\r\n" } else { "\n" }
 }
 
-pub fn speaks_json(map: &Node) -> bool {
+pub fn uses_json_style(map: &Node) -> bool {
     map.entries().first().is_some_and(|entry| is_json(map, entry))
 }
 
@@ -241,7 +250,7 @@ pub(super) fn column(map: &Node) -> usize {
     map.entries().iter().map(|entry| entry.key.place.column - 1).min().unwrap_or(0)
 }
 
-pub fn word(text: &str, json: bool) -> String {
+pub fn quote_if_json(text: &str, json: bool) -> String {
     if json { format!("\"{text}\"") } else { text.to_owned() }
 }
 
@@ -249,14 +258,15 @@ fn flow(changes: &Resources, json: bool) -> String {
     let parts = PARTS.into_iter().filter_map(|(part, keys)| {
         let values = keys.into_iter().filter_map(|key| changes.get(key).map(|value| (key, value)));
         let values = values.collect::<Vec<_>>();
-        (!values.is_empty()).then(|| format!("{}: {}", word(part, json), flow_amounts(&values, json)))
+        (!values.is_empty()).then(|| format!("{}: {}", quote_if_json(part, json), flow_amounts(&values, json)))
     });
     format!("{{{}}}", parts.collect::<Vec<_>>().join(", "))
 }
 
-fn flow_amounts(values: &[(Key, u64)], json: bool) -> String {
-    let values =
-        values.iter().map(|&(key, value)| format!("{}: {}", word(name(key), json), word(&key.exact(value), json)));
+fn flow_amounts(values: &[(ResourceKey, u64)], json: bool) -> String {
+    let values = values
+        .iter()
+        .map(|&(key, value)| format!("{}: {}", quote_if_json(name(key), json), quote_if_json(&key.exact(value), json)));
     format!("{{{}}}", values.collect::<Vec<_>>().join(", "))
 }
 
@@ -264,15 +274,15 @@ fn flow_amounts(values: &[(Key, u64)], json: bool) -> String {
 pub fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &str) -> String {
     let mut text = String::new();
     for (depth, key) in path.iter().enumerate() {
-        let gap = if depth == 0 { String::new() } else { format!("{newline}{}", " ".repeat(indent + depth * STEP)) };
+        let gap = if depth == 0 { String::new() } else { format!("{newline}{}", " ".repeat(indent + depth * INDENT)) };
         let _ = write!(text, "{gap}{key}:");
     }
-    let indent = indent + path.len() * STEP;
+    let indent = indent + path.len() * INDENT;
     for (part, keys) in PARTS {
         let values = keys.into_iter().filter_map(|key| changes.get(key).map(|value| (key, value)));
         let values = values.collect::<Vec<_>>();
         if !values.is_empty() {
-            let inner = block_part(part, &values, indent + STEP, newline);
+            let inner = block_part(part, &values, indent + INDENT, newline);
             let _ = write!(text, "{newline}{}{inner}", " ".repeat(indent));
         }
     }
@@ -280,7 +290,7 @@ pub fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &
 }
 
 /// `requests:` or `limits:` with its quantities. The caller indents the first line.
-fn block_part(part: &str, values: &[(Key, u64)], indent: usize, newline: &str) -> String {
+fn block_part(part: &str, values: &[(ResourceKey, u64)], indent: usize, newline: &str) -> String {
     let indent = " ".repeat(indent);
     let lines = values.iter().map(|&(key, value)| format!("{newline}{indent}{}: {}", name(key), key.exact(value)));
     format!("{part}:{}", lines.collect::<String>())

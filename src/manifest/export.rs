@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 
 use serde_json::{Map, Value as Json, json};
 
-use super::find::{Found, containers, field, named, workloads};
-use super::inject::fitting;
+use super::find::{WorkloadNode, container_named, containers, field, workloads};
+use super::inject::checked_resources;
 use super::tree::{Node, Value, parse};
 use crate::core::recommendation::Recommendation;
 use crate::core::resources::Resources;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
-use crate::source::complaint::Fault;
+use crate::source::complaint::InputError;
 
 /// A container's position in the pod template, and which of its resource fields exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,16 +26,16 @@ struct Slot {
 
 /// The layout of the pod template that a patch targets.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Template {
+pub struct TemplateLayout {
     /// The recommended containers.
     slots: BTreeMap<String, Slot>,
     /// All container names, by list.
     order: BTreeMap<&'static str, Vec<String>>,
 }
 
-impl Template {
+impl TemplateLayout {
     /// Locates the recommended containers in the workload's manifest; `None` if the text does not contain it.
-    pub fn find(text: &str, recommendation: &Recommendation, any_namespace: bool) -> Result<Option<Self>, Fault> {
+    pub fn find(text: &str, recommendation: &Recommendation, any_namespace: bool) -> Result<Option<Self>, InputError> {
         for document in parse(text)? {
             let mut found = workloads(&document).into_iter();
             if let Some(found) = found.find(|found| found.is(&recommendation.workload, any_namespace)) {
@@ -45,12 +45,12 @@ impl Template {
         Ok(None)
     }
 
-    fn of(found: &Found<'_>, recommendation: &Recommendation) -> Result<Self, Fault> {
+    fn of(found: &WorkloadNode<'_>, recommendation: &Recommendation) -> Result<Self, InputError> {
         let there = containers(found)?;
         let mut slots = BTreeMap::new();
         for (name, wanted) in recommendation.containers() {
-            let container = named(found, &there, name)?;
-            fitting(container, wanted)?;
+            let container = container_named(found, &there, name)?;
+            checked_resources(container, wanted)?;
             let block = field(container.node, "resources")?;
             let has = |part| block.and_then(|block| block.get(part)).is_some_and(is_map);
             let slot = Slot {
@@ -80,9 +80,9 @@ fn is_map(node: &Node) -> bool {
 
 /// Whether a patch lists the containers that it does not change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Others {
+pub enum UnchangedContainers {
     /// Omit them: the API server keeps the template's order.
-    Silent,
+    Omitted,
     /// Name those before a changed one, because kustomize moves patched containers to the front.
     Named,
 }
@@ -92,21 +92,21 @@ pub enum Others {
 pub struct Export<'a> {
     pub recommendation: &'a Recommendation,
     /// Without it, no container is treated as a sidecar.
-    pub template: Option<&'a Template>,
+    pub template: Option<&'a TemplateLayout>,
     /// Header lines that state the origin of the values.
-    pub about: &'a [String],
+    pub header_lines: &'a [String],
 }
 
 impl Export<'_> {
     /// A strategic merge patch, which is also a partial manifest for server-side apply.
-    pub fn object(&self, others: Others) -> Json {
+    pub fn object(&self, others: UnchangedContainers) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         // A base often has no namespace; kustomize matches by the patch's target.
         let metadata = match others {
-            Others::Silent => json!({"name": name, "namespace": namespace}),
-            Others::Named => json!({"name": name}),
+            UnchangedContainers::Omitted => json!({"name": name, "namespace": namespace}),
+            UnchangedContainers::Named => json!({"name": name}),
         };
-        part(*kind, &metadata, LISTS.map(|list| (list, self.list(list, others))))
+        partial_manifest(*kind, &metadata, LISTS.map(|list| (list, self.list(list, others))))
     }
 
     /// The recommendation file itself (docs/recommendation.md).
@@ -132,7 +132,7 @@ impl Export<'_> {
     }
 
     /// The entries of one container list, in the template's order if it is known.
-    fn list(&self, list: &'static str, others: Others) -> Vec<Json> {
+    fn list(&self, list: &'static str, others: UnchangedContainers) -> Vec<Json> {
         let wanted = self.recommendation.containers();
         let entry = |name: &String| entry(name, wanted.get(name));
         let Some(template) = self.template else {
@@ -141,11 +141,11 @@ impl Export<'_> {
         let order = template.order.get(list).map(Vec::as_slice).unwrap_or_default();
         let is_here = |name: &String| template.slots.get(name).is_some_and(|slot| slot.list == list);
         let last = order.iter().rposition(is_here).map_or(0, |at| at + 1);
-        order[..last].iter().filter(|name| others == Others::Named || is_here(name)).map(entry).collect()
+        order[..last].iter().filter(|name| others == UnchangedContainers::Named || is_here(name)).map(entry).collect()
     }
 
     /// A JSON patch (RFC 6902). It tests each container's name first, so it fails as a whole if the order has changed.
-    pub fn operations(&self, template: &Template) -> Json {
+    pub fn operations(&self, template: &TemplateLayout) -> Json {
         let mut operations = Vec::new();
         for (name, wanted) in self.recommendation.containers() {
             let Some(slot) = template.slots.get(name) else { continue };
@@ -187,8 +187,8 @@ impl Export<'_> {
     }
 
     /// The header comment.
-    pub fn head(&self, usage: &str) -> String {
-        let lines = self.about.iter().map(String::as_str).chain(usage.lines());
+    pub fn header(&self, usage: &str) -> String {
+        let lines = self.header_lines.iter().map(String::as_str).chain(usage.lines());
         lines.fold(String::new(), |mut text, line| {
             let _ = writeln!(text, "# {line}");
             text
@@ -202,7 +202,7 @@ pub fn component(exports: &[Export<'_>]) -> Json {
         let workload = &export.recommendation.workload;
         json!({
             "target": {"group": workload.kind.group(), "version": "v1", "kind": workload.kind.name(), "name": workload.name},
-            "patch": yaml(&export.object(Others::Named)),
+            "patch": yaml(&export.object(UnchangedContainers::Named)),
         })
     });
     json!({
@@ -213,7 +213,7 @@ pub fn component(exports: &[Export<'_>]) -> Json {
 }
 
 /// A partial manifest with only these containers.
-fn part(kind: WorkloadKind, metadata: &Json, lists: [(&str, Vec<Json>); 2]) -> Json {
+fn partial_manifest(kind: WorkloadKind, metadata: &Json, lists: [(&str, Vec<Json>); 2]) -> Json {
     let lists = lists.into_iter().filter(|(_, entries)| !entries.is_empty());
     let lists = lists.map(|(list, entries)| (list.to_owned(), Json::Array(entries))).collect::<Map<_, _>>();
     json!({

@@ -19,8 +19,8 @@ const LIVE: &str = r#"{"apiVersion": "apps/v1", "kind": "Deployment", "metadata"
 #[test]
 fn a_component_for_kustomize() {
     let recommendation = recommendation(&["app=requests.cpu=2,limits.memory=96Mi", "1=requests.cpu=1"]);
-    let template = Template::find(LIVE, &recommendation, false).unwrap();
-    let export = Export { recommendation: &recommendation, template: template.as_ref(), about: &[] };
+    let template = TemplateLayout::find(LIVE, &recommendation, false).unwrap();
+    let export = Export { recommendation: &recommendation, template: template.as_ref(), header_lines: &[] };
     assert_snapshot!(yaml(&component(&[export])), @r#"
     apiVersion: kustomize.config.k8s.io/v1alpha1
     kind: Component
@@ -59,8 +59,8 @@ fn a_component_for_kustomize() {
 fn operations_of_a_json_patch() {
     let recommendation =
         recommendation(&["app=requests.cpu=2,limits.memory=96Mi", "log=requests.cpu=1", "1=requests.cpu=1"]);
-    let template = Template::find(LIVE, &recommendation, false).unwrap().unwrap();
-    let export = Export { recommendation: &recommendation, template: Some(&template), about: &[] };
+    let template = TemplateLayout::find(LIVE, &recommendation, false).unwrap().unwrap();
+    let export = Export { recommendation: &recommendation, template: Some(&template), header_lines: &[] };
     let operations = export.operations(&template);
     let lines = operations.as_array().unwrap().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     assert_snapshot!(lines, @r#"
@@ -80,7 +80,7 @@ fn values_for_a_chart() {
     let two = recommendation(&["app=requests.cpu=2", "log=requests.cpu=1"]);
     let paths = BTreeMap::from([("log".to_owned(), "app.sidecars.log.resources".to_owned())]);
     let export = |recommendation, paths: &BTreeMap<String, String>| {
-        yaml(&Export { recommendation, template: None, about: &[] }.values(paths))
+        yaml(&Export { recommendation, template: None, header_lines: &[] }.values(paths))
     };
     assert_snapshot!(export(&one, &BTreeMap::new()), @r#"
     resources:
@@ -106,7 +106,7 @@ fn values_for_a_chart() {
 #[test]
 fn a_recommendation_round_trips() {
     let recommendation = recommendation(&["app=requests.cpu=250m,limits.memory=96Mi", "1=requests.memory=48M"]);
-    let export = Export { recommendation: &recommendation, template: None, about: &[] };
+    let export = Export { recommendation: &recommendation, template: None, header_lines: &[] };
     let read = document::read("web.yaml", &yaml(&export.document()), "default").unwrap();
-    assert_eq!(read.wanted.iter().map(|wanted| &wanted.recommendation).collect::<Vec<_>>(), [&recommendation]);
+    assert_eq!(read.recommendations.iter().map(|wanted| &wanted.recommendation).collect::<Vec<_>>(), [&recommendation]);
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::inject::apply;
 use super::path::{self, Segment, Shape};
 use crate::core::resources::Resources;
-use crate::source::complaint::Fault;
+use crate::source::complaint::InputError;
 
 /// The start of the text that replaces an inline action.
 pub const PLACEHOLDER: &str = "zzzz";
@@ -36,12 +36,12 @@ pub fn masked(text: &str) -> String {
 }
 
 /// Like [`path::set`], but fails if the edit touches an action or lies in a conditional or a loop.
-pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, Fault> {
+pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
     let (masked, templated) = mask(text);
     let edits = path::edits(&masked, path, shape, values)?;
     let overlaps = |bytes: &Range<usize>| templated.iter().any(|one| one.start < bytes.end && bytes.start < one.end);
     if edits.iter().any(|edit| overlaps(&edit.bytes)) {
-        return Err(Fault { place: None, text: format!("{} is set by a template action", path::dotted(path)) });
+        return Err(InputError { place: None, text: format!("{} is set by a template action", path::dotted(path)) });
     }
     Ok(apply(text, edits))
 }

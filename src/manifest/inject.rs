@@ -3,47 +3,47 @@
 //! Idempotent: equal quantities are left as written. Other kinds pass through.
 
 use super::edit::{self, Edit, Writer};
-use super::find::{Container, Found, containers, is_resource_list, named, workloads};
+use super::find::{ContainerNode, WorkloadNode, container_named, containers, is_resource_list, workloads};
 use super::tree::parse;
-use crate::core::advice::Advice;
+use crate::core::advice::RecommenderOptions;
 use crate::core::recommendation::Recommendation;
-use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::workload::WorkloadRef;
-use crate::source::complaint::{Fault, quote};
+use crate::source::complaint::{InputError, quote};
 
 /// A recommendation to inject.
 #[derive(Clone, Copy, Debug)]
-pub struct Wish<'a> {
+pub struct Injection<'a> {
     pub recommendation: &'a Recommendation,
     /// No namespace was specified, so workloads match by name.
     pub any_namespace: bool,
     /// Set for a recommender's output, of which only the applicable values are written.
-    pub advice: Option<&'a Advice>,
+    pub advice: Option<&'a RecommenderOptions>,
 }
 
 /// The result of an injection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Injected {
     pub text: String,
-    pub changes: Vec<Change>,
+    pub changes: Vec<InjectedChange>,
     /// For each recommendation, whether its workload was found.
     pub found: Vec<bool>,
-    pub left_out: Vec<LeftOut>,
+    pub skipped: Vec<SkippedContainer>,
     /// The number of containers that now have their values.
-    pub taken: usize,
+    pub applied: usize,
 }
 
 /// A skipped container. The others are still updated.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LeftOut {
+pub struct SkippedContainer {
     pub workload: String,
     pub container: String,
-    pub why: Fault,
+    pub reason: InputError,
 }
 
 /// The change to one container.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Change {
+pub struct InjectedChange {
     /// `deployment/web`.
     pub workload: String,
     pub container: String,
@@ -52,9 +52,9 @@ pub struct Change {
     pub changed: Resources,
 }
 
-impl Change {
+impl InjectedChange {
     /// `requests.cpu 100m -> 250m, limits.memory 256Mi`.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         let values = self.changed.present().map(|(key, new)| match self.before.get(key) {
             Some(old) => format!("{key} {} -> {}", key.exact(old), key.exact(new)),
             None => format!("{key} {}", key.exact(new)),
@@ -64,8 +64,8 @@ impl Change {
 }
 
 /// The workloads in a text. `namespace` applies to those without one.
-pub fn workload_refs(text: &str, namespace: &str) -> Result<Vec<WorkloadRef>, Fault> {
-    let reference = |found: Found<'_>| WorkloadRef {
+pub fn workload_refs(text: &str, namespace: &str) -> Result<Vec<WorkloadRef>, InputError> {
+    let reference = |found: WorkloadNode<'_>| WorkloadRef {
         kind: found.kind,
         namespace: found.namespace.unwrap_or(namespace).to_owned(),
         name: found.name.to_owned(),
@@ -79,58 +79,67 @@ pub fn is_function_input(text: &str) -> bool {
 }
 
 /// Writes each recommendation into the manifests of its workload.
-pub fn inject(text: &str, injections: &[Wish<'_>]) -> Result<Injected, Fault> {
+pub fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injected, InputError> {
     let documents = parse(text)?;
     let mut found = vec![false; injections.len()];
-    let mut made = Made::default();
+    let mut made = InjectionState::default();
     for document in &documents {
         let writer = Writer { text, document };
         for workload in workloads(document) {
             let matching =
-                |injection: &Wish<'_>| workload.is(&injection.recommendation.workload, injection.any_namespace);
+                |injection: &Injection<'_>| workload.is(&injection.recommendation.workload, injection.any_namespace);
             let mut matching = injections.iter().enumerate().filter(|(_, injection)| matching(injection));
             let Some((index, injection)) = matching.next() else { continue };
             if let Some((_, other)) = matching.next() {
-                return Err(two_namespaces(&workload, injection, other));
+                return Err(ambiguous_namespace(&workload, injection, other));
             }
             found[index] = true;
             write(&writer, &workload, injection, &mut made)?;
         }
     }
-    let Made { edits, changes, left_out, taken } = made;
-    Ok(Injected { text: apply(text, edits), changes, found, left_out, taken })
+    let InjectionState { edits, changes, skipped, applied } = made;
+    Ok(Injected { text: apply(text, edits), changes, found, skipped, applied })
 }
 
 #[derive(Default)]
-struct Made {
+struct InjectionState {
     edits: Vec<Edit>,
-    changes: Vec<Change>,
-    left_out: Vec<LeftOut>,
-    taken: usize,
+    changes: Vec<InjectedChange>,
+    skipped: Vec<SkippedContainer>,
+    applied: usize,
 }
 
-fn write(writer: &Writer<'_>, workload: &Found<'_>, injection: &Wish<'_>, made: &mut Made) -> Result<(), Fault> {
+fn write(
+    writer: &Writer<'_>,
+    workload: &WorkloadNode<'_>,
+    injection: &Injection<'_>,
+    made: &mut InjectionState,
+) -> Result<(), InputError> {
     let present = containers(workload)?;
     let reference = format!("{}/{}", workload.kind.singular(), workload.name);
-    let left_out = |container: &str, why| LeftOut { workload: reference.clone(), container: container.to_owned(), why };
-    let fitted = fitted(&present, injection);
+    let left_out = |container: &str, reason| SkippedContainer {
+        workload: reference.clone(),
+        container: container.to_owned(),
+        reason,
+    };
+    let fitted = applicable_values(&present, injection);
     for gone in injection.recommendation.containers().keys().filter(|name| !fitted.contains_key(*name)) {
-        let why = Fault::at(workload.node.place, "the manifest has no such container");
-        made.left_out.push(left_out(gone, why));
+        let reason = InputError::at(workload.node.place, "the manifest has no such container");
+        made.skipped.push(left_out(gone, reason));
     }
     for (name, wanted) in &fitted {
         // A container that the user named must exist.
-        let container = named(workload, &present, name)?;
+        let container = container_named(workload, &present, name)?;
         match write_one(writer, workload, container, wanted) {
             Ok((before, changed, edits)) => {
-                made.taken += 1;
+                made.applied += 1;
                 made.edits.extend(edits);
                 if !changed.is_empty() {
                     let (workload, container) = (reference.clone(), name.clone());
-                    made.changes.push(Change { workload, container, before, changed });
+                    made.changes.push(InjectedChange { workload, container, before, changed });
                 }
             }
-            Err(why) => made.left_out.push(left_out(name, why)),
+            Err(reason) => made.skipped.push(left_out(name, reason)),
         }
     }
     Ok(())
@@ -139,11 +148,11 @@ fn write(writer: &Writer<'_>, workload: &Found<'_>, injection: &Wish<'_>, made: 
 /// The current resources, the changed values and the edits.
 fn write_one(
     writer: &Writer<'_>,
-    workload: &Found<'_>,
-    container: &Container<'_>,
+    workload: &WorkloadNode<'_>,
+    container: &ContainerNode<'_>,
     wanted: &Resources,
-) -> Result<(Resources, Resources, Vec<Edit>), Fault> {
-    let before = fitting(container, wanted)?;
+) -> Result<(Resources, Resources, Vec<Edit>), InputError> {
+    let before = checked_resources(container, wanted)?;
     let changed = wanted.changes_from(&before);
     let edits = if changed.is_empty() { Vec::new() } else { edits(writer, workload, container, &changed)? };
     Ok((before, changed, edits))
@@ -152,47 +161,48 @@ fn write_one(
 /// The edits for one container. Fails if an alias refers to one of its parents.
 fn edits(
     writer: &Writer<'_>,
-    workload: &Found<'_>,
-    container: &Container<'_>,
+    workload: &WorkloadNode<'_>,
+    container: &ContainerNode<'_>,
     changed: &Resources,
-) -> Result<Vec<Edit>, Fault> {
+) -> Result<Vec<Edit>, InputError> {
     let spec = workload.node.get("spec");
     let template = spec.and_then(|node| node.get("template"));
     let pod = template.and_then(|node| node.get("spec"));
     let list = pod.and_then(|node| node.get(container.list));
     for node in [Some(workload.node), spec, template, pod, list].into_iter().flatten() {
-        writer.own(node)?;
+        writer.reject_anchor(node)?;
     }
     writer.edits(container.node, changed)
 }
 
 /// The recommended values that apply to these containers.
-fn fitted(present: &[Container<'_>], injection: &Wish<'_>) -> ContainerResources {
+fn applicable_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -> ContainerResources {
     let wanted = injection.recommendation.containers();
     let Some(advice) = injection.advice else { return wanted.clone() };
     // An unreadable container is reported later, when it is edited.
-    let has = |container: &Container<'_>| (container.name.to_owned(), edit::read(container.node).unwrap_or_default());
-    advice.fit(wanted, &present.iter().map(has).collect())
+    let has =
+        |container: &ContainerNode<'_>| (container.name.to_owned(), edit::read(container.node).unwrap_or_default());
+    advice.adapt(wanted, &present.iter().map(has).collect())
 }
 
 /// A recommender's output restricted to what applies to the manifest; `None` if the workload is not in the text.
-pub fn fit(text: &str, injection: &Wish<'_>) -> Result<Option<Recommendation>, Fault> {
+pub fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<Option<Recommendation>, InputError> {
     let workload = &injection.recommendation.workload;
     for document in parse(text)? {
         let mut found = workloads(&document).into_iter();
         let Some(found) = found.find(|found| found.is(workload, injection.any_namespace)) else { continue };
-        let fitted = fitted(&containers(&found)?, injection);
+        let fitted = applicable_values(&containers(&found)?, injection);
         let made = Recommendation::new(workload.clone(), fitted);
-        return made.map(Some).map_err(|error| Fault::at(found.node.place, error.to_string()));
+        return made.map(Some).map_err(|error| InputError::at(found.node.place, error.to_string()));
     }
     Ok(None)
 }
 
 /// The container's current resources. Fails if `wanted` would put a request above its limit.
-pub(super) fn fitting(container: &Container<'_>, wanted: &Resources) -> Result<Resources, Fault> {
+pub(super) fn checked_resources(container: &ContainerNode<'_>, wanted: &Resources) -> Result<Resources, InputError> {
     let before = edit::read(container.node)?;
     match above_limit(container.name, &before, wanted) {
-        Some(text) => Err(Fault::at(container.node.place, text)),
+        Some(text) => Err(InputError::at(container.node.place, text)),
         None => Ok(before),
     }
 }
@@ -201,19 +211,19 @@ pub(super) fn fitting(container: &Container<'_>, wanted: &Resources) -> Result<R
 pub fn above_limit(container: &str, before: &Resources, wanted: &Resources) -> Option<String> {
     let after = before.overlaid(wanted);
     let (request, limit) = after.request_above_limit()?;
-    let show = |key: Key| after.get(key).map(|value| key.exact(value)).unwrap_or_default();
+    let show = |key: ResourceKey| after.get(key).map(|value| key.exact(value)).unwrap_or_default();
     let (name, low, high) = (quote(container), show(request), show(limit));
     Some(format!("container {name}: {request} would be {low} and {limit} {high}; recommend both"))
 }
 
-fn two_namespaces(workload: &Found<'_>, one: &Wish<'_>, other: &Wish<'_>) -> Fault {
+fn ambiguous_namespace(workload: &WorkloadNode<'_>, one: &Injection<'_>, other: &Injection<'_>) -> InputError {
     let (one, other) = (&one.recommendation.workload.namespace, &other.recommendation.workload.namespace);
     let text = format!(
         "{} {} has no namespace, and recommendations exist for both {one} and {other}",
         workload.kind,
         quote(workload.name)
     );
-    Fault::at(workload.node.place, text)
+    InputError::at(workload.node.place, text)
 }
 
 /// Applies edits. Those at the same offset keep their order.

@@ -16,10 +16,10 @@ fn recommendation(values: &[&str]) -> Recommendation {
 /// The resulting text, or the error.
 fn injected(text: &str, values: &[&str]) -> String {
     let recommendation = recommendation(values);
-    let wishes = [Wish { recommendation: &recommendation, any_namespace: true, advice: None }];
+    let wishes = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
     match inject(text, &wishes) {
-        Ok(Injected { left_out, taken: 0, .. }) if !left_out.is_empty() => {
-            left_out[0].why.clone().in_source("in", text).to_string()
+        Ok(Injected { skipped, applied: 0, .. }) if !skipped.is_empty() => {
+            skipped[0].reason.clone().in_source("in", text).to_string()
         }
         Ok(injected) => injected.text,
         Err(fault) => fault.in_source("in", text).to_string(),
@@ -154,15 +154,16 @@ fn sidecars_and_lists() {
       |   ^
     "#);
     let elsewhere = recommendation(&["proxy=requests.cpu=1"]);
-    let injected = inject(text, &[Wish { recommendation: &elsewhere, any_namespace: false, advice: None }]).unwrap();
+    let injected =
+        inject(text, &[Injection { recommendation: &elsewhere, any_namespace: false, advice: None }]).unwrap();
     assert_eq!((injected.text.as_str(), injected.found), (text, vec![false]));
 }
 
 #[test]
 fn advice_is_fitted_to_the_manifest() {
     let recommendation = recommendation(&["app=requests.cpu=250m", "gone=requests.cpu=1"]);
-    let advice = Advice { limits_follow: ["app".to_owned()].into(), ..Advice::default() };
-    let wish = Wish { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
+    let advice = RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
+    let wish = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
     let text = deployment("resources: {requests: {cpu: 100m}, limits: {cpu: 200m}}");
     let once = inject(&text, &[wish]).unwrap().text;
     assert_eq!(once, deployment("resources: {requests: {cpu: 250m}, limits: {cpu: 500m}}"));
@@ -215,11 +216,11 @@ fn a_skipped_container_does_not_block_the_others() {
     let text = deployment("image: x\n").replace("- name: app\n", "- &log {name: log, image: b}\n      - <<: *log\n        name: second\n      - {name: full, resources: {limits: {cpu: 300m}}}\n      - name: app\n");
     let recommendation =
         recommendation(&["app=requests.cpu=250m", "full=requests.cpu=1", "second=limits.cpu=1", "gone=limits.cpu=1"]);
-    let advice = Advice::default();
-    let wish = Wish { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
+    let advice = RecommenderOptions::default();
+    let wish = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
     let injected = inject(&text, &[wish]).unwrap();
     assert_eq!(injected.text, text + "        resources:\n          requests:\n            cpu: 250m\n");
-    let left_out = injected.left_out.iter().map(|one| format!("{}: {}\n", one.container, one.why.text));
+    let left_out = injected.skipped.iter().map(|one| format!("{}: {}\n", one.container, one.reason.text));
     assert_snapshot!(left_out.collect::<String>(), @r#"
     gone: the manifest has no such container
     full: container "full": requests.cpu would be 1 and limits.cpu 300m; recommend both
@@ -272,9 +273,9 @@ proptest! {
         prop_assume!(!wanted.is_empty() && wanted.request_above_limit().is_none());
         let web = recommendation(&["app=requests.cpu=1"]).workload;
         let recommendation = Recommendation::new(web, [("app".to_owned(), wanted)].into()).unwrap();
-        let wishes = [Wish { recommendation: &recommendation, any_namespace: true, advice: None }];
+        let wishes = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
         // A request above the manifest's limit is refused; another test covers that.
-        let Some(once) = inject(&text, &wishes).ok().filter(|once| once.taken > 0) else { return Ok(()) };
+        let Some(once) = inject(&text, &wishes).ok().filter(|once| once.applied > 0) else { return Ok(()) };
         let documents = parse(&once.text).unwrap();
         let found = workloads(&documents[0]);
         let have = edit::read(containers(&found[0]).unwrap()[0].node).unwrap();
@@ -290,7 +291,7 @@ proptest! {
     #[test]
     fn arbitrary_text_never_panics(text in "(apiVersion: apps/v1\nkind: Deployment\nmetadata: |name: web|spec: |containers: |[a-c:\\[\\]{},&*!|>'\"?#%@<~ \t\n0-9.-]){0,60}") {
         let recommendation = recommendation(&["app=requests.cpu=1"]);
-        if let Ok(injected) = inject(&text, &[Wish { recommendation: &recommendation, any_namespace: true, advice: None }]) {
+        if let Ok(injected) = inject(&text, &[Injection { recommendation: &recommendation, any_namespace: true, advice: None }]) {
             prop_assert!(!injected.changes.is_empty() || injected.text == text);
         }
     }

@@ -4,14 +4,14 @@ use super::edit::Edit;
 use super::tree::{Node, Quotes, Value};
 
 /// The lines of a block scalar without their indentation.
-pub struct Inner {
+pub struct EmbeddedYaml {
     pub text: String,
     /// The start offset of each line, in the inner and the outer text.
     lines: Vec<(usize, usize)>,
     indent: usize,
 }
 
-impl Inner {
+impl EmbeddedYaml {
     /// `None` unless the node is a block scalar.
     pub fn of(text: &str, node: &Node) -> Option<Self> {
         let Value::Scalar { style: Quotes::Block, .. } = node.value else { return None };
@@ -29,7 +29,7 @@ impl Inner {
     }
 
     /// Maps an edit of the inner text to the outer text.
-    pub fn outward(&self, edit: &Edit) -> Edit {
+    pub fn to_outer(&self, edit: &Edit) -> Edit {
         let out = |byte: usize| {
             let line = self.lines.partition_point(|(inside, _)| *inside <= byte).saturating_sub(1);
             self.lines.get(line).map_or(byte, |(inside, outside)| outside + byte - inside)

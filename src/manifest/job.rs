@@ -29,8 +29,8 @@ const FINAL: [Exit; 7] = [
     Exit::Usage,
     Exit::RolledBack,
     Exit::RollbackIncomplete,
-    Exit::RefusedBefore,
-    Exit::DoneExcept,
+    Exit::Refused,
+    Exit::PartiallyDone,
     Exit::Paused,
     Exit::Inconclusive,
 ];

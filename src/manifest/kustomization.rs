@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::edit::{Edit, Writer, speaks_json, word};
+use super::edit::{Edit, Writer, quote_if_json, uses_json_style};
 use super::inject::apply;
 use super::tree::{Node, Value, parse};
-use crate::source::complaint::Fault;
+use crate::source::complaint::InputError;
 
 /// The file names that kustomize looks for in a directory.
 pub const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
@@ -21,7 +21,7 @@ pub struct Kustomization {
     /// In the order in which kustomize applies them.
     pub patches: Vec<PatchEntry>,
     /// Every nested single-line string. Any of them may name a file.
-    pub words: BTreeSet<String>,
+    pub strings: BTreeSet<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,16 +49,16 @@ pub struct PatchTarget {
 /// The fields that hold patches, in the order in which kustomize applies them.
 const LISTS: [&str; 3] = ["patchesStrategicMerge", "patches", "patchesJson6902"];
 
-pub fn read(text: &str) -> Result<Kustomization, Fault> {
+pub fn read(text: &str) -> Result<Kustomization, InputError> {
     let documents = parse(text)?;
     let Some(root) = documents.first().map(|document| &document.root) else { return Ok(Kustomization::default()) };
     let word = |name| root.get(name).and_then(Node::text).map(str::to_owned);
     let items = |name| root.get(name).map(Node::items).unwrap_or_default().iter();
     let list = |name| items(name).filter_map(Node::text).map(str::to_owned);
-    let mut words = BTreeSet::new();
+    let mut strings = BTreeSet::new();
     // Top-level scalars are names and settings, never files.
     for entry in root.entries().iter().filter(|entry| entry.value.text().is_none()) {
-        collect(&entry.value, &mut words);
+        collect(&entry.value, &mut strings);
     }
     Ok(Kustomization {
         resources: list("resources").chain(list("bases")).collect(),
@@ -67,7 +67,7 @@ pub fn read(text: &str) -> Result<Kustomization, Fault> {
         suffix: word("nameSuffix").unwrap_or_default(),
         namespace: word("namespace"),
         patches: LISTS.into_iter().flat_map(items).filter_map(patch).collect(),
-        words,
+        strings,
     })
 }
 
@@ -93,15 +93,15 @@ fn patch(node: &Node) -> Option<PatchEntry> {
 }
 
 /// Appends a file to `patches`.
-pub fn with_patch(text: &str, file: &str) -> Result<String, Fault> {
+pub fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
     let documents = parse(text)?;
     let Some(document) = documents.first() else { return Ok(format!("{text}patches:\n- path: {file}\n")) };
     let (writer, root, line) = (Writer { text, document }, &document.root, format!("- path: {file}"));
-    let json = speaks_json(root);
-    let one = format!("{{{}: {}}}", word("path", json), word(file, json));
+    let json = uses_json_style(root);
+    let one = format!("{{{}: {}}}", quote_if_json("path", json), quote_if_json(file, json));
     let edit = match root.entry("patches") {
         None if matches!(root.value, Value::Map { flow: true, .. }) => {
-            writer.append(root, &format!("{}: [{one}]", word("patches", json)))
+            writer.append(root, &format!("{}: [{one}]", quote_if_json("patches", json)))
         }
         None => writer.append(root, &format!("patches:{}{line}", writer.newline())),
         Some(entry) => match (entry.value.items(), &entry.value.value) {
@@ -115,7 +115,7 @@ pub fn with_patch(text: &str, file: &str) -> Result<String, Fault> {
                 writer.new_line(entry.value.end().unwrap_or(entry.value.bytes.end), indent, &line)
             }
             ([], Value::List { .. } | Value::Null) => writer.replace_empty(entry, &format!("[{one}]")),
-            ([], _) => return Err(Fault::at(entry.value.place, "expected a list of patches")),
+            ([], _) => return Err(InputError::at(entry.value.place, "expected a list of patches")),
         },
     };
     Ok(apply(text, vec![edit]))

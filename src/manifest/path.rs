@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use serde_json::Value as Json;
 use serde_saphyr::DuplicateKeyPolicy;
 
-use super::edit::{Edit, Writer, block_below, column, newline, speaks_json, word};
+use super::edit::{Edit, Writer, block_below, column, newline, quote_if_json, uses_json_style};
 use super::inject::apply;
-use super::inner::Inner;
+use super::inner::EmbeddedYaml;
 use super::tree::{Node, Quotes, Value, parse};
-use crate::core::resources::{Key, Resources};
-use crate::source::complaint::{Fault, quote};
+use crate::core::resources::{ResourceKey, Resources};
+use crate::source::complaint::{InputError, quote};
 use crate::source::text::documents;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,7 +30,7 @@ pub enum Shape {
     /// A map of `requests` and `limits`.
     Block,
     /// A single quantity, such as `cpuRequest`.
-    Quantity(Key),
+    Quantity(ResourceKey),
 }
 
 /// Parses `web.resources` or `services[1].resources`.
@@ -70,8 +70,8 @@ pub fn json_documents(text: &str) -> Vec<Json> {
 }
 
 /// The edits that write `values` at `path`, which starts with a document. Missing maps are created.
-pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, Fault> {
-    let missing = || Fault { place: None, text: format!("{} does not exist", dotted(path)) };
+pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, InputError> {
+    let missing = || InputError { place: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
     let parsed = parse(text)?;
     let range = documents(text).get(*index).map(|piece| piece.start..=piece.start + piece.text.len());
@@ -88,7 +88,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     };
     let (writer, mut node) = (Writer { text, document }, &document.root);
     for (at, segment) in path[..fixed].iter().enumerate() {
-        writer.own(node)?;
+        writer.reject_anchor(node)?;
         node = match segment {
             Segment::Key(key) => node.get(key).ok_or_else(missing)?,
             Segment::Index(index) => node.items().get(*index).ok_or_else(missing)?,
@@ -104,20 +104,26 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
 }
 
 /// The text with `values` written at `path`.
-pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, Fault> {
+pub fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
     Ok(apply(text, edits(text, path, shape, values)?))
 }
 
-fn embedded(text: &str, node: &Node, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, Fault> {
-    let inner = Inner::of(text, node)
-        .ok_or_else(|| Fault::at(node.place, "cannot edit YAML in a quoted string; use a block scalar (|)"))?;
+fn embedded(
+    text: &str,
+    node: &Node,
+    path: &[Segment],
+    shape: Shape,
+    values: &Resources,
+) -> Result<Vec<Edit>, InputError> {
+    let inner = EmbeddedYaml::of(text, node)
+        .ok_or_else(|| InputError::at(node.place, "cannot edit YAML in a quoted string; use a block scalar (|)"))?;
     // Positions in the embedded text do not apply to the file.
-    let edits = edits(&inner.text, path, shape, values).map_err(|fault| Fault::at(node.place, fault.text))?;
-    Ok(edits.iter().map(|edit| inner.outward(edit)).collect())
+    let edits = edits(&inner.text, path, shape, values).map_err(|fault| InputError::at(node.place, fault.text))?;
+    Ok(edits.iter().map(|edit| inner.to_outer(edit)).collect())
 }
 
 /// Fails if the existing part of the path is not a chain of literal maps.
-fn reject_aliases(mut node: &Node, keys: &[&str]) -> Result<(), Fault> {
+fn reject_aliases(mut node: &Node, keys: &[&str]) -> Result<(), InputError> {
     for key in keys {
         if node.entries().is_empty() && node.value != Value::Null && !node.is_empty_map() {
             break;
@@ -126,13 +132,13 @@ fn reject_aliases(mut node: &Node, keys: &[&str]) -> Result<(), Fault> {
         node = next;
     }
     if node.value == Value::Alias {
-        return Err(Fault::at(node.place, "cannot edit a YAML alias; replace it with its values"));
+        return Err(InputError::at(node.place, "cannot edit a YAML alias; replace it with its values"));
     }
     Ok(())
 }
 
 /// A bare number is quoted, because a flat key may have to be a string.
-fn quantity(key: Key, values: &Resources) -> String {
+fn quantity(key: ResourceKey, values: &Resources) -> String {
     let text = key.exact(values.get(key).unwrap_or_default());
     if text.ends_with(|last: char| last.is_ascii_digit()) { format!("\"{text}\"") } else { text }
 }
@@ -165,31 +171,31 @@ fn nested(keys: &[&str], value: &str, indent: usize, newline: &str) -> String {
     format!("{} {value}", keys.iter().enumerate().map(line).collect::<String>())
 }
 
-fn scalar(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, Fault> {
-    writer.own(map)?;
+fn scalar(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, InputError> {
+    writer.reject_anchor(map)?;
     let Some((first, rest)) = keys.split_first().filter(|_| !map.entries().is_empty()) else {
-        return Err(Fault::at(map.place, "expected a map"));
+        return Err(InputError::at(map.place, "expected a map"));
     };
-    let (json, bare) = (speaks_json(map), value.trim_matches('"'));
-    let leaf = if json { word(bare, true) } else { value.to_owned() };
-    let flow = rest.iter().rev().fold(leaf, |inner, key| format!("{{{}: {inner}}}", word(key, json)));
+    let (json, bare) = (uses_json_style(map), value.trim_matches('"'));
+    let leaf = if json { quote_if_json(bare, true) } else { value.to_owned() };
+    let flow = rest.iter().rev().fold(leaf, |inner, key| format!("{{{}: {inner}}}", quote_if_json(key, json)));
     let Some(entry) = map.entry(first) else {
         let text = match map.value {
-            Value::Map { flow: true, .. } => format!("{}: {flow}", word(first, json)),
+            Value::Map { flow: true, .. } => format!("{}: {flow}", quote_if_json(first, json)),
             _ => nested(keys, value, column(map), writer.newline()),
         };
         return Ok(writer.append(map, &text));
     };
-    writer.own(&entry.value)?;
+    writer.reject_anchor(&entry.value)?;
     let text = match &entry.value.value {
         _ if entry.value.value == Value::Null || entry.value.is_empty_map() => {
             return Ok(writer.replace_empty(entry, &flow));
         }
         _ if !rest.is_empty() => return scalar(writer, &entry.value, rest, value),
         Value::Scalar { style: Quotes::Single, .. } => format!("'{bare}'"),
-        Value::Scalar { style: Quotes::Double, .. } => word(bare, true),
+        Value::Scalar { style: Quotes::Double, .. } => quote_if_json(bare, true),
         Value::Scalar { style: Quotes::None, .. } => flow,
-        _ => return Err(Fault::at(entry.value.place, format!("{} is not a single-line scalar", quote(first)))),
+        _ => return Err(InputError::at(entry.value.place, format!("{} is not a single-line scalar", quote(first)))),
     };
     Ok(Edit { bytes: entry.value.bytes.clone(), text })
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::core::testing::containers;
 use crate::manifest::{gotmpl, kustomization};
 
-const CPU: Shape = Shape::Quantity(Key::RequestsCpu);
+const CPU: Shape = Shape::Quantity(ResourceKey::RequestsCpu);
 
 fn cpu() -> Resources {
     containers(&[("app", "requests.cpu=250m")])["app"]

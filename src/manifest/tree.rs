@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
 
-use crate::source::complaint::{Fault, Place, clean};
+use crate::source::complaint::{InputError, SourceSpan, clean};
 use crate::source::text::{Document as Piece, documents};
 
 /// Deeper than any CRD schema; bounds the recursion.
@@ -18,12 +18,12 @@ const MAX_DEPTH: usize = 200;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Document {
     pub root: Node,
-    pub referred: BTreeSet<usize>,
+    pub aliased_anchors: BTreeSet<usize>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Node {
-    pub place: Place,
+    pub place: SourceSpan,
     /// Exact for scalars and flow collections. For a block collection, only the start is exact.
     pub bytes: Range<usize>,
     /// Zero if the node has no anchor.
@@ -114,19 +114,19 @@ impl Node {
 }
 
 /// The non-empty documents of a text.
-pub fn parse(text: &str) -> Result<Vec<Document>, Fault> {
+pub fn parse(text: &str) -> Result<Vec<Document>, InputError> {
     let mut all = Vec::new();
     for piece in documents(text) {
         let mut builder = Builder { start: piece.start, ..Builder::default() };
         for event in Parser::new_from_str(piece.text) {
             let (event, span) = event.map_err(|error| {
                 let mark = error.marker();
-                let place = piece.moved(Place { line: mark.line(), column: mark.col() + 1, width: 1 });
-                Fault::at(place, format!("not valid YAML: {}", clean(&error.info())))
+                let place = piece.to_absolute(SourceSpan { line: mark.line(), column: mark.col() + 1, width: 1 });
+                InputError::at(place, format!("not valid YAML: {}", clean(&error.info())))
             })?;
             builder.take(event, span, &piece)?;
         }
-        all.extend(builder.root.map(|root| Document { root, referred: builder.referred }));
+        all.extend(builder.root.map(|root| Document { root, aliased_anchors: builder.referred }));
     }
     Ok(all)
 }
@@ -137,23 +137,23 @@ struct Builder {
     start: usize,
     root: Option<Node>,
     /// The stack of open collections.
-    open: Vec<Open>,
+    open: Vec<OpenCollection>,
     referred: BTreeSet<usize>,
 }
 
-struct Open {
+struct OpenCollection {
     node: Node,
     /// A key whose value has not been parsed yet.
     key: Option<Node>,
 }
 
 impl Builder {
-    fn take(&mut self, event: Event<'_>, span: Span, piece: &Piece<'_>) -> Result<(), Fault> {
+    fn take(&mut self, event: Event<'_>, span: Span, piece: &Piece<'_>) -> Result<(), InputError> {
         let bytes = span.byte_range().unwrap_or_default();
         let bytes = self.start + bytes.start..self.start + bytes.end;
         let (start, end) = (span.start, span.end);
         let width = if start.line() == end.line() { end.col().saturating_sub(start.col()).max(1) } else { 1 };
-        let place = piece.moved(Place { line: start.line(), column: start.col() + 1, width });
+        let place = piece.to_absolute(SourceSpan { line: start.line(), column: start.col() + 1, width });
         let node = |anchor, value| Node { place, bytes: bytes.clone(), anchor, value };
         match event {
             Event::Scalar(text, style, anchor, tag) => {
@@ -171,7 +171,7 @@ impl Builder {
                 self.begin(node(anchor, Value::Map { entries: Vec::new(), flow }))?;
             }
             Event::SequenceEnd | Event::MappingEnd => {
-                if let Some(Open { mut node, .. }) = self.open.pop() {
+                if let Some(OpenCollection { mut node, .. }) = self.open.pop() {
                     node.bytes.end = bytes.end.max(node.bytes.start);
                     self.add(node);
                 }
@@ -186,11 +186,11 @@ impl Builder {
         Ok(())
     }
 
-    fn begin(&mut self, node: Node) -> Result<(), Fault> {
+    fn begin(&mut self, node: Node) -> Result<(), InputError> {
         if self.open.len() >= MAX_DEPTH {
-            return Err(Fault::at(node.place, format!("nested more than {MAX_DEPTH} levels deep")));
+            return Err(InputError::at(node.place, format!("nested more than {MAX_DEPTH} levels deep")));
         }
-        self.open.push(Open { node, key: None });
+        self.open.push(OpenCollection { node, key: None });
         Ok(())
     }
 

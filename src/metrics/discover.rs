@@ -2,12 +2,12 @@
 
 use crate::cluster::ClusterError;
 use crate::cluster::connect::Connection;
-use crate::cluster::reach::{Reach, ServiceFound};
+use crate::cluster::reach::{ServiceClient, ServiceInfo};
 use crate::core::analysis::source::ServiceRef;
 
 /// A Service that may be Prometheus.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Candidate {
+pub struct PrometheusCandidate {
     /// Lower is likelier.
     pub rank: u8,
     pub service: ServiceRef,
@@ -16,20 +16,20 @@ pub struct Candidate {
 }
 
 /// The candidates, likeliest first. Requires permission to list Services in all namespaces.
-pub async fn discover(connection: &Connection) -> Result<Vec<Candidate>, ClusterError> {
-    let services = Reach::new(connection).services().await?;
+pub async fn discover(connection: &Connection) -> Result<Vec<PrometheusCandidate>, ClusterError> {
+    let services = ServiceClient::new(connection).services().await?;
     let mut found = services.iter().filter_map(candidate).collect::<Vec<_>>();
     found.sort();
     Ok(found)
 }
 
-fn candidate(service: &ServiceFound) -> Option<Candidate> {
+fn candidate(service: &ServiceInfo) -> Option<PrometheusCandidate> {
     let label = |key: &str, value: &str| service.labels.get(key).is_some_and(|is| is == value);
     let (rank, because) = if service.name == "prometheus-operated" {
         (0, "the name prometheus-operated")
     } else if label("app.kubernetes.io/name", "prometheus") {
         (1, "the label app.kubernetes.io/name=prometheus")
-    } else if OTHERS.iter().any(|(key, value)| label(key, value)) {
+    } else if KNOWN_LABELS.iter().any(|(key, value)| label(key, value)) {
         (2, "a label used by Prometheus or a compatible server")
     } else {
         return None;
@@ -43,14 +43,14 @@ fn candidate(service: &ServiceFound) -> Option<Candidate> {
     // An unnamed port is referenced by number.
     let text = if port.0.is_empty() { port.1.to_string() } else { port.0.clone() };
     let (namespace, name) = (service.namespace.clone(), service.name.clone());
-    Some(Candidate {
+    Some(PrometheusCandidate {
         rank,
         service: ServiceRef { https: port.0.contains("https"), namespace, name, port: Some(text) },
         because,
     })
 }
 
-const OTHERS: &[(&str, &str)] = &[
+const KNOWN_LABELS: &[(&str, &str)] = &[
     ("app", "kube-prometheus-stack-prometheus"),
     ("app", "prometheus"),
     ("app", "prometheus-server"),
@@ -69,8 +69,8 @@ mod tests {
 
     use super::*;
 
-    fn service(name: &str, label: (&str, &str), ports: &[(&str, u16)]) -> ServiceFound {
-        ServiceFound {
+    fn service(name: &str, label: (&str, &str), ports: &[(&str, u16)]) -> ServiceInfo {
+        ServiceInfo {
             namespace: "monitoring".into(),
             name: name.into(),
             labels: BTreeMap::from([(label.0.into(), label.1.into())]),

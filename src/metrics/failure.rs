@@ -10,13 +10,13 @@ use crate::core::analysis::secrets::REDACTED;
 pub struct MetricsError {
     /// The server's location, without secrets.
     pub server: String,
-    pub problem: Problem,
+    pub problem: MetricsErrorKind,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Problem {
+pub enum MetricsErrorKind {
     #[error("no Prometheus specified: use --prometheus-url or --prometheus-service")]
-    NotNamed,
+    NotConfigured,
     /// Invalid settings, such as a missing file or a malformed URL.
     #[error("{0}")]
     Settings(String),
@@ -50,7 +50,7 @@ pub enum Problem {
     TooLong(u16),
     /// 429, 5xx, or an API server error for an unreachable Service.
     #[error("temporarily unavailable ({status}): {message}")]
-    Busy { status: u16, message: String },
+    Unavailable { status: u16, message: String },
     /// More series than any workload could have.
     #[error("the result has more than {0} series: narrow the query")]
     TooLarge(usize),
@@ -58,10 +58,10 @@ pub enum Problem {
     Malformed(String),
 }
 
-impl Problem {
+impl MetricsErrorKind {
     /// Redacts `secrets` from the message, because a server may echo the request.
     #[must_use]
-    pub fn without(mut self, secrets: &[String]) -> Self {
+    pub fn redacted(mut self, secrets: &[String]) -> Self {
         match &mut self {
             Self::Settings(text)
             | Self::Unreachable(text)
@@ -71,45 +71,45 @@ impl Problem {
             | Self::Forbidden { message: text, .. }
             | Self::BadQuery(text)
             | Self::Execution(text)
-            | Self::Busy { message: text, .. }
-            | Self::Malformed(text) => hide(text, secrets),
-            Self::NotNamed | Self::Timeout(_) | Self::Partial | Self::TooLong(_) | Self::TooLarge(_) => {}
+            | Self::Unavailable { message: text, .. }
+            | Self::Malformed(text) => redact(text, secrets),
+            Self::NotConfigured | Self::Timeout(_) | Self::Partial | Self::TooLong(_) | Self::TooLarge(_) => {}
         }
         self
     }
 }
 
 /// Replaces each secret in `text` with the placeholder.
-pub(super) fn hide(text: &mut String, secrets: &[String]) {
+pub(super) fn redact(text: &mut String, secrets: &[String]) {
     for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
         *text = text.replace(secret.as_str(), REDACTED);
     }
 }
 
 impl MetricsError {
-    pub fn new(server: &str, problem: Problem) -> Self {
+    pub fn new(server: &str, problem: MetricsErrorKind) -> Self {
         Self { server: server.to_owned(), problem }
     }
 
     /// Whether the error is permanent, so that a retry will not help.
-    pub const fn is_lasting(&self) -> bool {
+    pub const fn is_permanent(&self) -> bool {
         match &self.problem {
-            Problem::NotNamed
-            | Problem::Settings(_)
-            | Problem::NotPrometheus(_)
-            | Problem::NoApi(_)
-            | Problem::Forbidden { .. }
-            | Problem::BadQuery(_)
-            | Problem::TooLong(_)
-            | Problem::TooLarge(_) => true,
+            MetricsErrorKind::NotConfigured
+            | MetricsErrorKind::Settings(_)
+            | MetricsErrorKind::NotPrometheus(_)
+            | MetricsErrorKind::NoApi(_)
+            | MetricsErrorKind::Forbidden { .. }
+            | MetricsErrorKind::BadQuery(_)
+            | MetricsErrorKind::TooLong(_)
+            | MetricsErrorKind::TooLarge(_) => true,
             // 422 is transient in some stores (Mimir).
-            Problem::Unreachable(_)
-            | Problem::Timeout(_)
-            | Problem::Truncated(_)
-            | Problem::Partial
-            | Problem::Execution(_)
-            | Problem::Busy { .. }
-            | Problem::Malformed(_) => false,
+            MetricsErrorKind::Unreachable(_)
+            | MetricsErrorKind::Timeout(_)
+            | MetricsErrorKind::Truncated(_)
+            | MetricsErrorKind::Partial
+            | MetricsErrorKind::Execution(_)
+            | MetricsErrorKind::Unavailable { .. }
+            | MetricsErrorKind::Malformed(_) => false,
         }
     }
 }

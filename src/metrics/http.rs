@@ -14,8 +14,8 @@ use rustls::ClientConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::failure::{MetricsError, Problem};
-use super::prometheus::{Call, Method, Reply, Transport};
+use super::failure::{MetricsError, MetricsErrorKind};
+use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
 use crate::cluster::trust::{certificates, verifier};
 use crate::core::analysis::source::PrometheusSource;
 
@@ -34,15 +34,15 @@ impl HttpTransport {
         Self::build(url, source).map_err(|problem| MetricsError::new(&name, problem))
     }
 
-    fn build(url: &str, source: &PrometheusSource) -> Result<Self, Problem> {
-        let base = Url::parse(url).map_err(|error| Problem::Settings(format!("invalid URL: {error}")))?;
+    fn build(url: &str, source: &PrometheusSource) -> Result<Self, MetricsErrorKind> {
+        let base = Url::parse(url).map_err(|error| MetricsErrorKind::Settings(format!("invalid URL: {error}")))?;
         if !matches!(base.scheme(), "http" | "https") || base.host().is_none() {
-            return Err(Problem::Settings("the URL must start with http:// or https://".to_owned()));
+            return Err(MetricsErrorKind::Settings("the URL must start with http:// or https://".to_owned()));
         }
         Ok(Self { base, source: source.clone(), client: client(source)? })
     }
 
-    fn url(&self, call: &Call) -> Url {
+    fn url(&self, call: &QueryRequest) -> Url {
         let mut url = self.base.clone();
         let path = format!("{}{}", url.path().trim_end_matches('/'), call.path);
         url.set_path(&path);
@@ -50,7 +50,7 @@ impl HttpTransport {
         url
     }
 
-    async fn exchange(&self, call: Call) -> Result<Reply, Problem> {
+    async fn exchange(&self, call: QueryRequest) -> Result<QueryResponse, MetricsErrorKind> {
         let url = self.url(&call);
         let mut request = match call.method {
             Method::Get => self.client.get(url),
@@ -60,9 +60,9 @@ impl HttpTransport {
         };
         request = request.headers(headers(&self.source)?);
         if let Some(file) = &self.source.bearer_token_file {
-            request = request.bearer_auth(secret(file)?);
+            request = request.bearer_auth(read_secret(file)?);
         } else if let Some(user) = &self.source.basic_user {
-            let password = self.source.basic_password_file.as_deref().map(secret).transpose()?;
+            let password = self.source.basic_password_file.as_deref().map(read_secret).transpose()?;
             request = request.basic_auth(user, password);
         }
         let response = request.send().await.map_err(|error| unreachable(&error))?;
@@ -73,15 +73,15 @@ impl HttpTransport {
             match response.chunk().await {
                 Ok(Some(chunk)) => Some((Ok(chunk), Some(response))),
                 Ok(None) => None,
-                Err(error) => Some((Err(Problem::Truncated(innermost(&error))), None)),
+                Err(error) => Some((Err(MetricsErrorKind::Truncated(root_cause(&error))), None)),
             }
         });
-        Ok(Reply { status, content_type, body: Box::pin(body) })
+        Ok(QueryResponse { status, content_type, body: Box::pin(body) })
     }
 }
 
 impl Transport for HttpTransport {
-    fn send(&self, call: Call) -> BoxFuture<'_, Result<Reply, Problem>> {
+    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         Box::pin(self.exchange(call))
     }
 
@@ -91,8 +91,8 @@ impl Transport for HttpTransport {
 }
 
 /// The request headers, including those read from files.
-pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, Problem> {
-    let bad = |name: &String| Problem::Settings(format!("invalid name or value for header {name:?}"));
+pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, MetricsErrorKind> {
+    let bad = |name: &String| MetricsErrorKind::Settings(format!("invalid name or value for header {name:?}"));
     let mut headers = HeaderMap::new();
     let mut put = |name: &String, value: &str| {
         let key = HeaderName::try_from(name).map_err(|_| bad(name))?;
@@ -103,7 +103,7 @@ pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, Problem> {
     };
     source.headers.iter().try_for_each(|(name, value)| put(name, value))?;
     for (name, file) in &source.header_files {
-        put(name, &secret(file)?)?;
+        put(name, &read_secret(file)?)?;
     }
     Ok(headers)
 }
@@ -112,10 +112,10 @@ pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, Problem> {
 pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
     let files = source.header_files.values().chain(&source.bearer_token_file).chain(&source.basic_password_file);
     let mut all = source.secrets();
-    all.extend(files.filter_map(|file| secret(file).ok()));
+    all.extend(files.filter_map(|file| read_secret(file).ok()));
     // The encoded form sent in the header.
     if let (Some(user), Some(file)) = (&source.basic_user, &source.basic_password_file) {
-        all.extend(secret(file).ok().map(|password| STANDARD.encode(format!("{user}:{password}"))));
+        all.extend(read_secret(file).ok().map(|password| STANDARD.encode(format!("{user}:{password}"))));
     }
     if let Some(url) = source.url.as_deref().and_then(|url| Url::parse(url).ok())
         && let Some(password) = url.password()
@@ -126,10 +126,11 @@ pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
     all
 }
 
-fn client(source: &PrometheusSource) -> Result<Client, Problem> {
+fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
     // The builder panics without a crypto provider. This is a no-op if the binary has already installed one.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let broken = |error: reqwest::Error| Problem::Settings(format!("TLS cannot be set up: {}", innermost(&error)));
+    let broken =
+        |error: reqwest::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {}", root_cause(&error)));
     // A redirect usually leads to a login page. Report it rather than follow it with the token.
     let mut builder = Client::builder()
         .redirect(redirect::Policy::none())
@@ -144,11 +145,11 @@ fn client(source: &PrometheusSource) -> Result<Client, Problem> {
         (Some(certificate), Some(key)) => Some((file_bytes(certificate)?, file_bytes(key)?)),
         (None, None) => None,
         (Some(_), None) | (None, Some(_)) => {
-            return Err(Problem::Settings("a client certificate and key must be given together".to_owned()));
+            return Err(MetricsErrorKind::Settings("a client certificate and key must be given together".to_owned()));
         }
     };
     if let Some(file) = source.ca_file.as_ref().filter(|_| !source.insecure_skip_tls_verify) {
-        return builder.tls_backend_preconfigured(trusting(file, identity)?).build().map_err(broken);
+        return builder.tls_backend_preconfigured(tls_config_with_ca(file, identity)?).build().map_err(broken);
     }
     if let Some((mut pem, key)) = identity {
         pem.push(b'\n');
@@ -159,9 +160,9 @@ fn client(source: &PrometheusSource) -> Result<Client, Problem> {
 }
 
 /// TLS configuration that verifies as for a kubeconfig: the file may hold a CA or the server's own certificate.
-fn trusting(file: &str, identity: Option<(Vec<u8>, Vec<u8>)>) -> Result<ClientConfig, Problem> {
-    let broken = |error: rustls::Error| Problem::Settings(format!("TLS cannot be set up: {error}"));
-    let none = |what: &str| Problem::Settings(format!("no {what}"));
+fn tls_config_with_ca(file: &str, identity: Option<(Vec<u8>, Vec<u8>)>) -> Result<ClientConfig, MetricsErrorKind> {
+    let broken = |error: rustls::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {error}"));
+    let none = |what: &str| MetricsErrorKind::Settings(format!("no {what}"));
     let trusted = certificates(&file_bytes(file)?).ok_or_else(|| none(&format!("certificate in {file}")))?;
     let verifier = verifier(trusted).map_err(broken)?;
     let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier);
@@ -171,14 +172,14 @@ fn trusting(file: &str, identity: Option<(Vec<u8>, Vec<u8>)>) -> Result<ClientCo
     config.with_client_auth_cert(chain, key).map_err(broken)
 }
 
-fn file_bytes(file: &str) -> Result<Vec<u8>, Problem> {
-    std::fs::read(file).map_err(|error| Problem::Settings(format!("cannot read {file}: {error}")))
+fn file_bytes(file: &str) -> Result<Vec<u8>, MetricsErrorKind> {
+    std::fs::read(file).map_err(|error| MetricsErrorKind::Settings(format!("cannot read {file}: {error}")))
 }
 
 /// Reads a secret from a file. Errors omit the path, in case the secret itself was passed instead.
-fn secret(file: &str) -> Result<String, Problem> {
+fn read_secret(file: &str) -> Result<String, MetricsErrorKind> {
     let unread = |why: String| {
-        Problem::Settings(format!(
+        MetricsErrorKind::Settings(format!(
             "cannot read the token, password or header file: {why}; pass a file path, not the secret"
         ))
     };
@@ -186,12 +187,12 @@ fn secret(file: &str) -> Result<String, Problem> {
     String::from_utf8(bytes).map(|text| text.trim().to_owned()).map_err(|_| unread("invalid UTF-8".to_owned()))
 }
 
-fn unreachable(error: &reqwest::Error) -> Problem {
-    Problem::Unreachable(innermost(error))
+fn unreachable(error: &reqwest::Error) -> MetricsErrorKind {
+    MetricsErrorKind::Unreachable(root_cause(error))
 }
 
 /// The root cause. Outer errors include the URL, which may contain a secret.
-fn innermost(error: &reqwest::Error) -> String {
+fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {
         cause = source;

@@ -14,25 +14,29 @@ use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use jiff::Timestamp;
 
-pub use self::discover::{Candidate, discover};
-pub use self::failure::{MetricsError, Problem};
+pub use self::discover::{PrometheusCandidate, discover};
+pub use self::failure::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;
-pub use self::prometheus::{Call, Method, Prometheus, Reply, Transport};
+pub use self::prometheus::{Method, Prometheus, QueryRequest, QueryResponse, Transport};
 pub use self::proxy::{PortForward, Proxy};
 
 use crate::cluster::connect::Connection;
-use crate::core::analysis::series::Answer;
-use crate::core::analysis::source::{PrometheusSource, Via};
+use crate::core::analysis::series::QueryResult;
+use crate::core::analysis::source::{PrometheusSource, ServiceTransport};
 
 /// The engine's interface to a metrics server.
 pub trait Metrics: Send + Sync {
     /// Runs an instant query. Matrix, vector and scalar results have the same representation.
-    fn ask<'a>(&'a self, query: &'a str, at: Timestamp) -> BoxFuture<'a, Result<Answer, MetricsError>>;
+    fn instant_query<'a>(&'a self, query: &'a str, at: Timestamp) -> BoxFuture<'a, Result<QueryResult, MetricsError>>;
 
     /// Runs several queries at the same evaluation time and merges their results.
-    fn ask_all<'a>(&'a self, queries: &'a [String], at: Timestamp) -> BoxFuture<'a, Result<Answer, MetricsError>> {
-        let answers = try_join_all(queries.iter().map(move |query| self.ask(query, at)));
-        Box::pin(answers.map_ok(|answers| answers.into_iter().fold(Answer::default(), Answer::with)))
+    fn query_all<'a>(
+        &'a self,
+        queries: &'a [String],
+        at: Timestamp,
+    ) -> BoxFuture<'a, Result<QueryResult, MetricsError>> {
+        let answers = try_join_all(queries.iter().map(move |query| self.instant_query(query, at)));
+        Box::pin(answers.map_ok(|answers| answers.into_iter().fold(QueryResult::default(), QueryResult::merge)))
     }
 
     /// The server's clock.
@@ -46,20 +50,20 @@ pub fn connect(
     namespace: &str,
 ) -> Result<Prometheus, MetricsError> {
     let name = source.to_string();
-    let missing = source.missing();
+    let missing = source.missing_secret_flags();
     if !missing.is_empty() {
-        let sentence = format!("its password or token was not stored with the run: pass {}", missing.join(" and "));
-        return Err(MetricsError::new(&name, Problem::Settings(sentence)));
+        let message = format!("its password or token was not stored with the run: pass {}", missing.join(" and "));
+        return Err(MetricsError::new(&name, MetricsErrorKind::Settings(message)));
     }
     let transport: Box<dyn Transport> = match (&source.url, &source.service) {
         (Some(url), _) => Box::new(HttpTransport::new(url, source)?),
         (None, Some(service)) => match source.via {
-            Via::Proxy => Box::new(Proxy::new(connection, service, source)),
-            Via::PortForward => Box::new(PortForward::new(connection, service, source)?),
+            ServiceTransport::Proxy => Box::new(Proxy::new(connection, service, source)),
+            ServiceTransport::PortForward => Box::new(PortForward::new(connection, service, source)?),
         },
-        (None, None) => return Err(MetricsError::new(&name, Problem::NotNamed)),
+        (None, None) => return Err(MetricsError::new(&name, MetricsErrorKind::NotConfigured)),
     };
-    Ok(Prometheus::new(name, transport).about(namespace, &source.label_names))
+    Ok(Prometheus::new(name, transport).for_namespace(namespace, &source.label_names))
 }
 
 impl fmt::Debug for Prometheus {

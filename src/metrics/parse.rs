@@ -7,7 +7,7 @@ use std::io::Read;
 use jiff::Timestamp;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use crate::core::analysis::series::{Answer, Labels, MOST_POINTS, Point, Series, Trace};
+use crate::core::analysis::series::{Labels, MAX_RAW_POINTS, Point, QueryResult, Series, SeriesSummary};
 use crate::core::analysis::source::LabelNames;
 
 /// For scale: 5,000 pods with two containers and three metrics have 30,000 series.
@@ -19,7 +19,7 @@ pub(super) const TOO_LARGE: &str = "too many series";
 /// A parsed success or error response.
 #[derive(Debug, Default)]
 pub(super) struct Body {
-    pub answer: Answer,
+    pub answer: QueryResult,
     /// `success` or `error`; empty if this is not a Prometheus response.
     pub status: String,
     pub error_type: String,
@@ -83,7 +83,7 @@ fn text(mut value: serde_json::Value) -> String {
 }
 
 /// `data`: an object with `result`, or null.
-struct Data<'a>(&'a mut Answer, &'a LabelNames);
+struct Data<'a>(&'a mut QueryResult, &'a LabelNames);
 
 impl<'de> DeserializeSeed<'de> for Data<'_> {
     type Value = ();
@@ -117,7 +117,7 @@ impl<'de> Visitor<'de> for Data<'_> {
 }
 
 /// `result`: a list of series, or a scalar's timestamp and value.
-struct Results<'a>(&'a mut Answer, &'a LabelNames);
+struct Results<'a>(&'a mut QueryResult, &'a LabelNames);
 
 impl<'de> DeserializeSeed<'de> for Results<'_> {
     type Value = ();
@@ -136,9 +136,9 @@ impl<'de> Visitor<'de> for Results<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
         let mut scalar_at = None;
-        let Answer { series: all, line, .. } = self.0;
+        let QueryResult { series: all, raw_points, .. } = self.0;
         loop {
-            let keeps = all.is_empty().then_some(&mut *line);
+            let keeps = all.is_empty().then_some(&mut *raw_points);
             let Some(item) = seq.next_element_seed(ItemSeed(self.1, keeps))? else { break };
             match item {
                 Item::Series(series) => all.extend(series),
@@ -147,7 +147,7 @@ impl<'de> Visitor<'de> for Results<'_> {
                     let at = scalar_at.ok_or_else(|| A::Error::custom("a scalar without a time"))?;
                     // A string result is treated as NaN.
                     let value = value.parse().unwrap_or(f64::NAN);
-                    let trace = Trace::of([point(at, value).map_err(A::Error::custom)?]);
+                    let trace = SeriesSummary::of([point(at, value).map_err(A::Error::custom)?]);
                     all.extend(trace.map(|trace| Series { labels: Labels::default(), trace }));
                 }
             }
@@ -243,7 +243,7 @@ impl<'de> Visitor<'de> for LabelSet<'_> {
     }
 }
 
-struct Points<'a>(&'a mut Option<Trace>, Option<&'a mut Vec<Point>>);
+struct Points<'a>(&'a mut Option<SeriesSummary>, Option<&'a mut Vec<Point>>);
 
 impl<'de> DeserializeSeed<'de> for Points<'_> {
     type Value = ();
@@ -267,7 +267,7 @@ impl<'de> Visitor<'de> for Points<'_> {
 }
 
 /// `[1796006790.123, "0.25"]`.
-struct OnePoint<'a>(&'a mut Option<Trace>, Option<&'a mut Vec<Point>>);
+struct OnePoint<'a>(&'a mut Option<SeriesSummary>, Option<&'a mut Vec<Point>>);
 
 impl<'de> DeserializeSeed<'de> for OnePoint<'_> {
     type Value = ();
@@ -288,10 +288,10 @@ impl<'de> Visitor<'de> for OnePoint<'_> {
         let at = seq.next_element::<f64>()?.ok_or_else(|| A::Error::custom("a point without a time"))?;
         let value = seq.next_element::<Value>()?.ok_or_else(|| A::Error::custom("a point without a value"))?;
         let point = point(at, value.0).map_err(A::Error::custom)?;
-        if let Some(line) = self.1.filter(|line| line.len() < MOST_POINTS) {
+        if let Some(line) = self.1.filter(|line| line.len() < MAX_RAW_POINTS) {
             line.push(point);
         }
-        Trace::push(self.0, point);
+        SeriesSummary::push(self.0, point);
         Ok(())
     }
 }

@@ -13,13 +13,13 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::mpsc;
 
 use super::Metrics;
-use super::failure::{MetricsError, Problem, hide};
+use super::failure::{MetricsError, MetricsErrorKind, redact};
 use super::parse::{self, Body};
-use crate::core::analysis::series::Answer;
+use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::LabelNames;
 
 /// Client-side timeout for the whole exchange. Not every server honors the `timeout` parameter.
-const DEADLINE: Duration = Duration::from_secs(30);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Slightly shorter, so that the server's own timeout error arrives first.
 const SERVER_TIMEOUT: &str = "25s";
@@ -39,7 +39,7 @@ pub enum Method {
 
 /// One request to the API.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub struct QueryRequest {
     pub method: Method,
     /// `/api/v1/query`, without the transport's prefix.
     pub path: &'static str,
@@ -47,7 +47,7 @@ pub struct Call {
     pub form: String,
 }
 
-impl Call {
+impl QueryRequest {
     /// The URL query string: the `given` one, plus the form for a GET.
     pub(super) fn url_query(&self, given: Option<&str>) -> Option<String> {
         let form = (self.method == Method::Get).then_some(self.form.as_str());
@@ -57,15 +57,15 @@ impl Call {
 }
 
 /// A response with a streaming body.
-pub struct Reply {
+pub struct QueryResponse {
     pub status: u16,
     pub content_type: String,
-    pub body: BoxStream<'static, Result<Bytes, Problem>>,
+    pub body: BoxStream<'static, Result<Bytes, MetricsErrorKind>>,
 }
 
 /// A connection method to the server.
 pub trait Transport: Send + Sync {
-    fn send(&self, call: Call) -> BoxFuture<'_, Result<Reply, Problem>>;
+    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>>;
 
     /// The secrets that this transport sends, for redaction.
     fn secrets(&self) -> Vec<String> {
@@ -90,7 +90,7 @@ impl Prometheus {
 
     /// Sets the namespace and label names.
     #[must_use]
-    pub fn about(self, namespace: &str, label_names: &LabelNames) -> Self {
+    pub fn for_namespace(self, namespace: &str, label_names: &LabelNames) -> Self {
         Self { label_names: label_names.clone(), namespace: namespace.to_owned(), ..self }
     }
 
@@ -98,31 +98,31 @@ impl Prometheus {
         &self.name
     }
 
-    async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<Answer, MetricsError> {
-        let asked = tokio::time::timeout(DEADLINE, self.exchange(form(query, at)));
-        let answer = asked.await.unwrap_or(Err(Problem::Timeout(DEADLINE)));
+    async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<QueryResult, MetricsError> {
+        let asked = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form(query, at)));
+        let answer = asked.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT)));
         let mut answer =
-            answer.map_err(|problem| MetricsError::new(&self.name, problem.without(&self.transport.secrets())))?;
+            answer.map_err(|problem| MetricsError::new(&self.name, problem.redacted(&self.transport.secrets())))?;
         // Read the secret files only if there are messages to redact.
         if !(answer.warnings.is_empty() && answer.infos.is_empty()) {
             let secrets = self.transport.secrets();
-            answer.warnings.iter_mut().chain(&mut answer.infos).for_each(|text| hide(text, &secrets));
+            answer.warnings.iter_mut().chain(&mut answer.infos).for_each(|text| redact(text, &secrets));
         }
         Ok(answer)
     }
 
-    async fn exchange(&self, form: String) -> Result<Answer, Problem> {
-        let call = Call { method: Method::Post, path: "/api/v1/query", form };
+    async fn exchange(&self, form: String) -> Result<QueryResult, MetricsErrorKind> {
+        let call = QueryRequest { method: Method::Post, path: "/api/v1/query", form };
         let reply = self.transport.send(call.clone()).await?;
         if reply.status == 200 {
-            return read_good(reply, &self.label_names).await;
+            return read_success(reply, &self.label_names).await;
         }
         let refused = reply.status;
-        let problem = read_bad(reply).await;
+        let problem = read_error(reply).await;
         // Retry as GET with the namespace. OpenShift's tenancy port rejects POST (403) and requires the namespace in
         // the URL (400), and other proxies reject POST with 405 or 501. It is not sent at first, because Google rejects
         // unknown parameters.
-        if !matches!(refused, 400 | 403 | 405 | 501) || matches!(problem, Problem::BadQuery(_)) {
+        if !matches!(refused, 400 | 403 | 405 | 501) || matches!(problem, MetricsErrorKind::BadQuery(_)) {
             return Err(problem);
         }
         let mut form = call.form;
@@ -130,27 +130,27 @@ impl Prometheus {
             form.push_str("&namespace=");
             form.extend(utf8_percent_encode(&self.namespace, RESERVED));
         }
-        let again = self.transport.send(Call { method: Method::Get, path: call.path, form }).await?;
+        let again = self.transport.send(QueryRequest { method: Method::Get, path: call.path, form }).await?;
         match again.status {
-            200 => read_good(again, &self.label_names).await,
+            200 => read_success(again, &self.label_names).await,
             // GET is not supported either, so report the original error.
             400 | 404 | 405 | 501 if refused != 403 => Err(problem),
-            _ => Err(read_bad(again).await),
+            _ => Err(read_error(again).await),
         }
     }
 }
 
 impl Metrics for Prometheus {
-    fn ask<'a>(&'a self, query: &'a str, at: Timestamp) -> BoxFuture<'a, Result<Answer, MetricsError>> {
+    fn instant_query<'a>(&'a self, query: &'a str, at: Timestamp) -> BoxFuture<'a, Result<QueryResult, MetricsError>> {
         self.query(query, Some(at)).boxed()
     }
 
     fn time(&self) -> BoxFuture<'_, Result<Timestamp, MetricsError>> {
         async move {
             let answer = self.query("time()", None).await?;
-            let told = answer.series.first().map(|series| series.trace.last.at);
-            told.ok_or_else(|| {
-                MetricsError::new(&self.name, Problem::Malformed("time() returned no result".to_owned()))
+            let reported = answer.series.first().map(|series| series.trace.last.at);
+            reported.ok_or_else(|| {
+                MetricsError::new(&self.name, MetricsErrorKind::Malformed("time() returned no result".to_owned()))
             })
         }
         .boxed()
@@ -171,9 +171,9 @@ fn form(query: &str, at: Option<Timestamp>) -> String {
 }
 
 /// Parses a 200 response on a blocking thread as it arrives. The bounded channel provides backpressure.
-async fn read_good(reply: Reply, names: &LabelNames) -> Result<Answer, Problem> {
+async fn read_success(reply: QueryResponse, names: &LabelNames) -> Result<QueryResult, MetricsErrorKind> {
     if reply.content_type.starts_with("text/html") {
-        return Err(Problem::NotPrometheus("a web page".to_owned()));
+        return Err(MetricsErrorKind::NotPrometheus("a web page".to_owned()));
     }
     let (sender, receiver) = mpsc::channel(CHUNKS);
     let names = names.clone();
@@ -198,32 +198,32 @@ async fn read_good(reply: Reply, names: &LabelNames) -> Result<Answer, Problem> 
         }
     }
     drop(sender);
-    let parsed = parsing.await.map_err(|error| Problem::Malformed(error.to_string()))?;
+    let parsed = parsing.await.map_err(|error| MetricsErrorKind::Malformed(error.to_string()))?;
     match (parsed, failed) {
         (Ok(body), None) => success(body),
         (_, Some(problem)) => Err(problem),
-        (Err(error), None) if error.is_eof() => Err(Problem::Truncated("unexpected end of input".to_owned())),
+        (Err(error), None) if error.is_eof() => Err(MetricsErrorKind::Truncated("unexpected end of input".to_owned())),
         (Err(error), None) if error.to_string().starts_with(parse::TOO_LARGE) => {
-            Err(Problem::TooLarge(parse::MAX_SERIES))
+            Err(MetricsErrorKind::TooLarge(parse::MAX_SERIES))
         }
         (Err(error), None) if error.line() == 1 && error.column() <= 1 => {
-            Err(Problem::NotPrometheus("non-JSON content".to_owned()))
+            Err(MetricsErrorKind::NotPrometheus("non-JSON content".to_owned()))
         }
-        (Err(error), None) => Err(Problem::Malformed(error.to_string())),
+        (Err(error), None) => Err(MetricsErrorKind::Malformed(error.to_string())),
     }
 }
 
-fn success(body: Body) -> Result<Answer, Problem> {
+fn success(body: Body) -> Result<QueryResult, MetricsErrorKind> {
     match body.status.as_str() {
-        "success" if body.is_partial => Err(Problem::Partial),
+        "success" if body.is_partial => Err(MetricsErrorKind::Partial),
         "success" => Ok(body.answer),
-        "error" => Err(Problem::Execution(body.error)),
-        _ => Err(Problem::NotPrometheus("unrelated JSON".to_owned())),
+        "error" => Err(MetricsErrorKind::Execution(body.error)),
+        _ => Err(MetricsErrorKind::NotPrometheus("unrelated JSON".to_owned())),
     }
 }
 
 /// Classifies a non-200 response.
-async fn read_bad(reply: Reply) -> Problem {
+async fn read_error(reply: QueryResponse) -> MetricsErrorKind {
     let (status, content_type) = (reply.status, reply.content_type);
     let mut text = Vec::new();
     let mut body = reply.body;
@@ -244,17 +244,19 @@ async fn read_bad(reply: Reply) -> Problem {
     };
     let message = [parsed.error, parsed.message].into_iter().find(|text| !text.is_empty()).unwrap_or_else(plain);
     match status {
-        300..=399 => Problem::NotPrometheus("a redirect".to_owned()),
+        300..=399 => MetricsErrorKind::NotPrometheus("a redirect".to_owned()),
         // A 404 from the API server itself: the Service does not exist.
-        404 if parsed.kind == "Status" => Problem::Busy { status, message },
-        404 => Problem::NoApi(message),
-        401 | 403 | 407 => Problem::Forbidden { status, message },
-        413 | 414 | 431 => Problem::TooLong(status),
-        400 if parsed.error_type == "bad_data" => Problem::BadQuery(message),
-        422 => Problem::Execution(message),
-        400 if !content_type.starts_with("text/html") => Problem::Forbidden { status, message },
-        _ if content_type.starts_with("text/html") && status < 500 => Problem::NotPrometheus("a web page".to_owned()),
-        _ => Problem::Busy { status, message },
+        404 if parsed.kind == "Status" => MetricsErrorKind::Unavailable { status, message },
+        404 => MetricsErrorKind::NoApi(message),
+        401 | 403 | 407 => MetricsErrorKind::Forbidden { status, message },
+        413 | 414 | 431 => MetricsErrorKind::TooLong(status),
+        400 if parsed.error_type == "bad_data" => MetricsErrorKind::BadQuery(message),
+        422 => MetricsErrorKind::Execution(message),
+        400 if !content_type.starts_with("text/html") => MetricsErrorKind::Forbidden { status, message },
+        _ if content_type.starts_with("text/html") && status < 500 => {
+            MetricsErrorKind::NotPrometheus("a web page".to_owned())
+        }
+        _ => MetricsErrorKind::Unavailable { status, message },
     }
 }
 

@@ -3,45 +3,46 @@
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
-use super::failure::{MetricsError, Problem};
+use super::failure::{MetricsError, MetricsErrorKind};
 use super::http::{headers, secrets};
-use super::prometheus::{Call, Method, Reply, Transport};
+use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
 use crate::cluster::connect::Connection;
-use crate::cluster::reach::{Reach, ReachError, Reached};
+use crate::cluster::reach::{ServiceClient, ServiceError, ServiceResponse};
 use crate::core::analysis::source::{PrometheusSource, ServiceRef};
 
 /// The API server's service proxy.
 pub struct Proxy {
-    reach: Reach,
+    reach: ServiceClient,
     service: ServiceRef,
     source: PrometheusSource,
 }
 
 /// A port-forward to a pod, opened for each query.
 pub struct PortForward {
-    reach: Reach,
+    reach: ServiceClient,
     service: ServiceRef,
     source: PrometheusSource,
 }
 
 impl Proxy {
     pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Self {
-        Self { reach: Reach::new(connection), service: service.clone(), source: source.clone() }
+        Self { reach: ServiceClient::new(connection), service: service.clone(), source: source.clone() }
     }
 }
 
 impl PortForward {
     pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Result<Self, MetricsError> {
         if service.https {
-            let problem = Problem::Settings("port-forward supports only plain HTTP: use the proxy or a URL".to_owned());
+            let problem =
+                MetricsErrorKind::Settings("port-forward supports only plain HTTP: use the proxy or a URL".to_owned());
             return Err(MetricsError::new(&source.to_string(), problem));
         }
-        Ok(Self { reach: Reach::new(connection), service: service.clone(), source: source.clone() })
+        Ok(Self { reach: ServiceClient::new(connection), service: service.clone(), source: source.clone() })
     }
 }
 
 impl Transport for Proxy {
-    fn send(&self, call: Call) -> BoxFuture<'_, Result<Reply, Problem>> {
+    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         Box::pin(async move {
             let path = format!(
                 "/api/v1/namespaces/{}/services/{}{}{}/proxy{}{}",
@@ -63,12 +64,12 @@ impl Transport for Proxy {
 }
 
 impl Transport for PortForward {
-    fn send(&self, call: Call) -> BoxFuture<'_, Result<Reply, Problem>> {
+    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         Box::pin(async move {
             let path = format!("{}{}", self.source.path_prefix.trim_end_matches('/'), call.path);
             let request = request(&call, &path, &self.source)?;
             let ServiceRef { namespace, name, port, .. } = &self.service;
-            self.reach.through_pod(namespace, name, port.as_deref(), request).await.map(reply).map_err(problem)
+            self.reach.through_port_forward(namespace, name, port.as_deref(), request).await.map(reply).map_err(problem)
         })
     }
 
@@ -77,7 +78,11 @@ impl Transport for PortForward {
     }
 }
 
-fn request(call: &Call, path: &str, source: &PrometheusSource) -> Result<http::Request<Vec<u8>>, Problem> {
+fn request(
+    call: &QueryRequest,
+    path: &str,
+    source: &PrometheusSource,
+) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
     let mut builder = match call.method {
         Method::Post => http::Request::post(path).header("content-type", "application/x-www-form-urlencoded"),
         Method::Get => http::Request::get(format!("{path}?{}", call.form)),
@@ -86,18 +91,18 @@ fn request(call: &Call, path: &str, source: &PrometheusSource) -> Result<http::R
         builder = builder.header(name, value);
     }
     let body = if call.method == Method::Post { call.form.clone().into_bytes() } else { Vec::new() };
-    builder.body(body).map_err(|error| Problem::Settings(error.to_string()))
+    builder.body(body).map_err(|error| MetricsErrorKind::Settings(error.to_string()))
 }
 
-fn reply(reached: Reached) -> Reply {
-    let Reached { status, content_type, body } = reached;
-    Reply { status, content_type, body: body.map(|chunk| chunk.map_err(Problem::Truncated)).boxed() }
+fn reply(reached: ServiceResponse) -> QueryResponse {
+    let ServiceResponse { status, content_type, body } = reached;
+    QueryResponse { status, content_type, body: body.map(|chunk| chunk.map_err(MetricsErrorKind::Truncated)).boxed() }
 }
 
-fn problem(error: ReachError) -> Problem {
+fn problem(error: ServiceError) -> MetricsErrorKind {
     match error {
-        ReachError::Unreachable(message) => Problem::Unreachable(message),
-        ReachError::Forbidden(message) => Problem::Forbidden { status: 403, message },
-        ReachError::NotThere(message) => Problem::Settings(message),
+        ServiceError::Unreachable(message) => MetricsErrorKind::Unreachable(message),
+        ServiceError::Forbidden(message) => MetricsErrorKind::Forbidden { status: 403, message },
+        ServiceError::NotFound(message) => MetricsErrorKind::Settings(message),
     }
 }

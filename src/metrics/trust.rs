@@ -12,7 +12,7 @@ use std::{fs, io};
 use reqwest::Url;
 use sha2::{Digest as _, Sha256};
 
-use crate::core::analysis::source::{PrometheusSource, Via};
+use crate::core::analysis::source::{PrometheusSource, ServiceTransport};
 
 /// A local file or secret, and the server that it would be sent to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -91,7 +91,7 @@ pub fn flags(source: &PrometheusSource) -> Vec<String> {
         flags.push(flag("url", url));
     } else if let Some(service) = &source.service {
         flags.push(flag("service", &service.to_string()));
-        flags.extend((source.via == Via::PortForward).then(|| flag("via", "port-forward")));
+        flags.extend((source.via == ServiceTransport::PortForward).then(|| flag("via", "port-forward")));
         flags.extend((!source.path_prefix.is_empty()).then(|| flag("path", &source.path_prefix)));
     }
     flags.extend(source.basic_user.iter().map(|user| flag("user", user)));

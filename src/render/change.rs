@@ -1,7 +1,7 @@
 //! A run's change, summarized for a table cell.
 
 use super::text;
-use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
 
 /// `cpu 100m→250m, memory limit 128Mi→256Mi`. Containers are named if there are several. Unchanged values are omitted
 /// unless all are unchanged. `before` has the baselines with their pod counts.
@@ -11,7 +11,7 @@ pub fn cell(target: &ContainerResources, before: &[(ContainerResources, usize)])
         let values = wanted.present().filter_map(|(key, value)| change(key, value, &had, all));
         let values = values.collect::<Vec<_>>().join(", ");
         let is_named = target.len() > 1 && !values.is_empty();
-        if is_named { format!("{}: {values}", text::clean(name)) } else { values }
+        if is_named { format!("{}: {values}", text::sanitize(name)) } else { values }
     };
     let words = |all: bool| {
         let containers = target.iter().map(|one| of_container(one, all)).filter(|words| !words.is_empty());
@@ -21,14 +21,14 @@ pub fn cell(target: &ContainerResources, before: &[(ContainerResources, usize)])
     if changed.is_empty() { words(true) } else { changed }
 }
 
-fn change(key: Key, value: u64, had: &[&Resources], all: bool) -> Option<String> {
+fn change(key: ResourceKey, value: u64, had: &[&Resources], all: bool) -> Option<String> {
     let mut old = had.iter().map(|block| block.get(key)).collect::<Vec<_>>();
     old.sort_unstable();
     old.dedup();
     old.retain(|before| *before != Some(value));
-    let old = old.into_iter().map(|before| before.map_or("none".to_owned(), |before| key.show(before)));
+    let old = old.into_iter().map(|before| before.map_or("none".to_owned(), |before| key.display(before)));
     let old = old.collect::<Vec<_>>().join("/");
-    let (name, shown) = (name(key), key.show(value));
+    let (name, shown) = (name(key), key.display(value));
     match old.as_str() {
         "" => all.then(|| format!("{name} {shown}")),
         old => Some(format!("{name} {old}→{shown}")),
@@ -36,12 +36,12 @@ fn change(key: Key, value: u64, had: &[&Resources], all: bool) -> Option<String>
 }
 
 /// The short label of a key. A bare resource name means its request.
-pub(super) const fn name(key: Key) -> &'static str {
+pub(super) const fn name(key: ResourceKey) -> &'static str {
     match key {
-        Key::RequestsCpu => "cpu",
-        Key::RequestsMemory => "memory",
-        Key::LimitsCpu => "cpu limit",
-        Key::LimitsMemory => "memory limit",
+        ResourceKey::RequestsCpu => "cpu",
+        ResourceKey::RequestsMemory => "memory",
+        ResourceKey::LimitsCpu => "cpu limit",
+        ResourceKey::LimitsMemory => "memory limit",
     }
 }
 

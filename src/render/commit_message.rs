@@ -13,7 +13,7 @@ const COLUMNS: usize = 72;
 
 /// The evidence for new values of a workload.
 #[derive(Clone, Debug)]
-pub struct Proof {
+pub struct CommitEvidence {
     pub workload: WorkloadRef,
     pub run: u32,
     pub revision: String,
@@ -24,7 +24,7 @@ pub struct Proof {
     checks: Checks,
 }
 
-impl Proof {
+impl CommitEvidence {
     pub fn new(workload: &WorkloadRef, run: &Validated<'_>, record: &Record, unhealthy: &[UnhealthyPod]) -> Self {
         let number = run.started.run;
         let summary = record.summaries(run.at).into_iter().find(|run| run.started.run == number);
@@ -35,7 +35,7 @@ impl Proof {
             workload: workload.clone(),
             run: number,
             revision: run.started.revision.to_string(),
-            by: text::clean(run.by).into_owned(),
+            by: text::sanitize(run.by).into_owned(),
             at: run.at,
             checks: summary.as_ref().map(Checks::of).unwrap_or_default().rechecked(unhealthy),
             steps: steps.iter().flat_map(|step| step_lines(&share(step), step)).collect(),
@@ -46,24 +46,24 @@ impl Proof {
         let short = format!("Set resources of {}", self.workload);
         let whole = format!("{short} in {}", self.workload.namespace);
         let subject = if text::width(&whole) <= COLUMNS { whole } else { short };
-        text::fit_middle(&subject, COLUMNS).into_owned()
+        text::truncate_middle(&subject, COLUMNS).into_owned()
     }
 
     /// The whole message. `changes`: one line per container; `context`: the kubeconfig context; `unverified`: why the edit
     /// was not verified by rendering.
     pub fn message(&self, changes: &[String], context: Option<&str>, unverified: Option<&str>) -> String {
-        let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::clean(context)));
+        let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::sanitize(context)));
         let proof = format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);
         let end = format!("Validated at {} by {}.", text::time(self.at), self.by);
         let checks = evidence::lines(self.checks).map(|line| format!("- {line}"));
         let rendering = unverified.map_or_else(
             || "The edit was verified by rendering.".to_owned(),
-            |reason| format!("The edit was not verified: {}", text::clean(reason)),
+            |reason| format!("The edit was not verified: {}", text::sanitize(reason)),
         );
         let lines =
             [changes, &[rendering, String::new(), proof], &self.steps, &["Checks:".to_owned()], &checks, &[end]]
                 .concat();
-        let lines = lines.iter().map(|line| text::fold(line, COLUMNS)).collect::<Vec<_>>();
+        let lines = lines.iter().map(|line| text::wrap_hanging(line, COLUMNS)).collect::<Vec<_>>();
         format!("{}\n\n{}\n", self.subject(), lines.join("\n"))
     }
 }
@@ -71,10 +71,10 @@ impl Proof {
 fn step_lines(share: &str, step: &StepRecord) -> Vec<String> {
     let passed = step.passed.map(|at| format!(", passed after {}", text::age_at(step.started, at)));
     let mut lines = vec![format!("- {share}{}{}", text::plural(step.pods, "pod"), passed.unwrap_or_default())];
-    for (at, look) in step.looks.iter().enumerate() {
+    for (at, look) in step.measurements.iter().enumerate() {
         // Show only the last measurement of each evaluator.
-        if step.looks[at + 1..].iter().all(|later| later.evaluator != look.evaluator) {
-            let name = text::clean(&look.evaluator);
+        if step.measurements[at + 1..].iter().all(|later| later.evaluator != look.evaluator) {
+            let name = text::sanitize(&look.evaluator);
             lines.push(format!("  {name} {}; {}", look_line::verdict(look), look_line::values(look)));
         }
     }
@@ -84,19 +84,19 @@ fn step_lines(share: &str, step: &StepRecord) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::rollout::outcome::Ending;
-    use crate::render::pictures::{self, Scribe};
+    use crate::core::rollout::outcome::RunOutcome;
+    use crate::render::pictures::{self, RecordBuilder};
 
     #[test]
     fn a_message_has_the_change_and_its_evidence() {
-        let (mut scribe, pods) = (Scribe::new(), pictures::pods(11));
+        let (mut scribe, pods) = (RecordBuilder::new(), pictures::pods(11));
         scribe.start('3', pictures::TWO, 11, Some("an internal note"));
         for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
             scribe.step(step, &pods[from..to], to);
         }
-        scribe.end(Ending::ValidatedWithoutPersistence, &[]);
+        scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let run = scribe.record.validated().unwrap();
-        let proof = Proof::new(&pictures::reference(), &run, &scribe.record, &[]);
+        let proof = CommitEvidence::new(&pictures::reference(), &run, &scribe.record, &[]);
         insta::assert_snapshot!(proof.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod"), None), @"
         Set resources of deployment/payments in shop
 
@@ -119,13 +119,13 @@ mod tests {
 
     #[test]
     fn a_subject_fits_in_72_columns() {
-        let (mut scribe, pods) = (Scribe::new(), pictures::pods(1));
+        let (mut scribe, pods) = (RecordBuilder::new(), pictures::pods(1));
         scribe.start('3', pictures::TWO, 1, None);
         scribe.step(0, &pods, 1);
-        scribe.end(Ending::ValidatedWithoutPersistence, &[]);
+        scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let subject = |name: &str| {
             let workload = WorkloadRef { name: name.to_owned(), ..pictures::reference() };
-            Proof::new(&workload, &scribe.record.validated().unwrap(), &scribe.record, &[]).subject()
+            CommitEvidence::new(&workload, &scribe.record.validated().unwrap(), &scribe.record, &[]).subject()
         };
         assert_eq!(subject("web"), "Set resources of deployment/web in shop");
         assert_eq!(subject(&"w".repeat(43)), format!("Set resources of deployment/{}", "w".repeat(43)));

@@ -1,7 +1,7 @@
 //! Prompts and errors of `resume`, `rollback` and `abort`.
 
 use super::text::plural;
-use super::wording::{changes, changes_back};
+use super::wording::{changes, rollback_changes};
 use crate::core::control::{ControlAction, ControlError, resized_pods};
 use crate::core::journal::Run;
 use crate::core::status::command;
@@ -19,8 +19,8 @@ pub const fn title(action: ControlAction) -> &'static str {
 pub fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> {
     match action {
         ControlAction::Abort => Vec::new(),
-        _ if action.restores(run) => changes_back(&run.started.target, &run.baseline_blocks(), "→"),
-        _ => changes(&run.started.target, &run.baseline_blocks(), "→"),
+        _ if action.restores(run) => rollback_changes(&run.started.target, &run.distinct_baselines(), "→"),
+        _ => changes(&run.started.target, &run.distinct_baselines(), "→"),
     }
 }
 
@@ -37,7 +37,7 @@ pub fn effect(action: ControlAction, run: &Run) -> String {
 
 /// What the rollback of an adopted run does to the pod template.
 pub fn template_note(workload: &WorkloadView) -> String {
-    match workload.delivery {
+    match workload.managed_by {
         Some(delivery) => format!(
             "the template stays as {} has it; revert the change there and deploy it with `kubectl kapr adopt` to keep the pods",
             delivery.source()
@@ -100,8 +100,8 @@ mod tests {
 
     #[test]
     fn a_resumed_rollback_is_described_as_a_rollback() {
-        let cause = Cause::Asked { by: "ann@desk".into() };
-        let run = record(vec![Entry::RollbackStarted { cause, keeps: false }]).run.unwrap();
+        let cause = Cause::Requested { by: "ann@desk".into() };
+        let run = record(vec![Entry::RollbackStarted { cause, is_abort: false }]).run.unwrap();
         assert_eq!(effect(ControlAction::Resume, &run), effect(ControlAction::RollBack, &run));
     }
 }

@@ -32,17 +32,17 @@ impl<'a> Document<'a> {
     }
 
     /// Compact JSON on one line.
-    pub fn line(&self) -> String {
+    pub fn to_compact_json(&self) -> String {
         serde_json::to_string(self).expect("values are JSON") + "\n"
     }
 
     /// Pretty-printed JSON.
-    pub fn lines(&self) -> String {
+    pub fn to_pretty_json(&self) -> String {
         serde_json::to_string_pretty(self).expect("values are JSON") + "\n"
     }
 
     /// The whole document as a `Value`, for queries.
-    pub fn tree(&self) -> Value {
+    pub fn to_value(&self) -> Value {
         serde_json::to_value(self).expect("values are JSON")
     }
 }
@@ -78,7 +78,10 @@ mod tests {
         let pods = &[json!({"name": "a"}), json!({"name": "b"})][..count];
         let document = Document::with_pods(json!({"kind": "Plan", "steps": [1]}), pods, Value::clone);
         let whole = json!({"kind": "Plan", "pods": pods, "steps": [1]});
-        assert_eq!((document.line(), document.lines()), (format!("{whole}\n"), format!("{whole:#}\n")));
+        assert_eq!(
+            (document.to_compact_json(), document.to_pretty_json()),
+            (format!("{whole}\n"), format!("{whole:#}\n"))
+        );
         assert_eq!(serde_saphyr::to_string(&document).unwrap(), serde_saphyr::to_string(&whole).unwrap());
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{text, wording};
 use crate::core::evidence::{CheckResult, Checks};
-use crate::core::fleet::Member;
+use crate::core::fleet::FleetMember;
 use crate::core::rollout::outcome::RunResult;
 use crate::core::startup::preflight::NOT_TESTED;
 
@@ -30,7 +30,7 @@ pub fn startup_warning(result: &RunResult) -> Option<String> {
 }
 
 /// Each startup warning of a fleet once, with the workloads that it applies to.
-pub fn fleet_warnings<'a>(members: impl Iterator<Item = &'a Member>) -> Vec<String> {
+pub fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<String> {
     let mut groups = BTreeMap::<&str, Vec<&str>>::new();
     for member in members {
         if let Some(warning) = &member.startup_warning {

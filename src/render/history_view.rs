@@ -7,20 +7,20 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::page::Page;
-use super::table::{Column, Cut, Table};
+use super::table::{Column, Table, TruncateAt};
 use super::{change, samples_view, text, wording};
-use crate::core::history::Chapter;
+use crate::core::history::HistoryEntry;
 use crate::core::journal::{Denial, Record, RunSummary, StepRecord};
 use crate::core::resources::ContainerResources;
 use crate::core::revision::SHORT;
 use crate::core::workload::WorkloadRef;
 
-const COLUMNS: &[Column] = &with(Column::filled("WORKLOAD"), Column::new("REASON"));
+const COLUMNS: &[Column] = &history_columns(Column::non_empty("WORKLOAD"), Column::new("REASON"));
 
 /// With a WORKLOAD column, REASON fits only in `-o wide`.
-const ALL_COLUMNS: &[Column] = &with(Column::new("WORKLOAD"), Column::wide("REASON"));
+const ALL_COLUMNS: &[Column] = &history_columns(Column::new("WORKLOAD"), Column::wide("REASON"));
 
-const fn with(workload: Column, reason: Column) -> [Column; 12] {
+const fn history_columns(workload: Column, reason: Column) -> [Column; 12] {
     [
         workload,
         Column::new("RUN"),
@@ -38,32 +38,32 @@ const fn with(workload: Column, reason: Column) -> [Column; 12] {
 }
 
 /// A row for each run, newest last.
-pub fn table(chapters: &[Chapter], wide: bool, columns: usize, now: Timestamp) -> String {
+pub fn table(chapters: &[HistoryEntry], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(COLUMNS, wide);
-    filled(table, chapters.iter().map(|entry| ("-".to_owned(), entry)), wide, columns, now)
+    render_rows(table, chapters.iter().map(|entry| ("-".to_owned(), entry)), wide, columns, now)
 }
 
 /// The runs of several workloads, in the given order.
-pub fn table_of_all(all: &[(WorkloadRef, Chapter)], wide: bool, columns: usize, now: Timestamp) -> String {
+pub fn table_of_all(all: &[(WorkloadRef, HistoryEntry)], wide: bool, columns: usize, now: Timestamp) -> String {
     let table = Table::new(ALL_COLUMNS, wide);
-    filled(table, all.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
+    render_rows(table, all.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
 }
 
-fn filled<'a>(
+fn render_rows<'a>(
     mut table: Table,
-    all: impl Iterator<Item = (String, &'a Chapter)>,
+    all: impl Iterator<Item = (String, &'a HistoryEntry)>,
     wide: bool,
     columns: usize,
     now: Timestamp,
 ) -> String {
     for (workload, entry) in all {
-        let RunSummary { started, at, by, before, .. } = &entry.summary;
+        let RunSummary { started, at, by, baselines, .. } = &entry.summary;
         table.row([
             workload,
             started.run.to_string(),
             started.revision.to_string(),
-            if wide { entry.state } else { wording::outcome_word(entry) }.to_owned(),
-            change::cell(&started.target, before),
+            if wide { entry.state } else { wording::outcome_label(entry) }.to_owned(),
+            change::cell(&started.target, baselines),
             entry.pods().to_string(),
             if wide { text::time(*at) } else { format!("{} ago", text::age_at(*at, now)) },
             text::age(entry.duration(now)),
@@ -73,35 +73,37 @@ fn filled<'a>(
             entry.cause().map(ToString::to_string).unwrap_or_default(),
         ]);
     }
-    table
-        .fit(if wide { usize::MAX } else { columns }, &[(9, Cut::End), (8, Cut::End), (4, Cut::End), (0, Cut::Middle)]);
+    table.fit(
+        if wide { usize::MAX } else { columns },
+        &[(9, TruncateAt::End), (8, TruncateAt::End), (4, TruncateAt::End), (0, TruncateAt::Middle)],
+    );
     table.to_string()
 }
 
 /// The details of one run.
-pub fn detail(workload: &WorkloadRef, entry: &Chapter, record: &Record, columns: usize, now: Timestamp) -> String {
-    let RunSummary { started, at, by, takeovers, not_restored, steps, before, .. } = &entry.summary;
+pub fn detail(workload: &WorkloadRef, entry: &HistoryEntry, record: &Record, columns: usize, now: Timestamp) -> String {
+    let RunSummary { started, at, by, takeovers, not_restored, steps, baselines, .. } = &entry.summary;
     let mut page = Page::new(columns);
-    page.field("namespace", &text::clean(&workload.namespace));
-    page.field("workload", &text::clean(&workload.to_string()));
+    page.field("namespace", &text::sanitize(&workload.namespace));
+    page.field("workload", &text::sanitize(&workload.to_string()));
     page.field("run", &started.run.to_string());
     page.field("revision", started.revision.full());
-    let validated = if entry.was_proven() { ", after every step had passed" } else { "" };
-    page.field("outcome", &format!("{}{validated}", wording::outcome_word(entry)));
+    let validated = if entry.was_validated() { ", after every step had passed" } else { "" };
+    page.field("outcome", &format!("{}{validated}", wording::outcome_label(entry)));
     if let Some(cause) = entry.cause() {
-        page.field("cause", &text::clean(&cause.to_string()));
+        page.field("cause", &text::sanitize(&cause.to_string()));
     }
     if !not_restored.is_empty() {
         page.field("stuck", &format!("not restored: {}", text::list(not_restored.iter().map(AsRef::as_ref), 20)));
     }
     let denial = record.denial(&started.revision);
-    page.field("denied", denied_words(denial, started.run).as_str());
+    page.field("denied", denied_label(denial, started.run).as_str());
     page.gap();
-    page.field("by", &text::clean(by));
-    let takeovers = takeovers.iter().map(|next| format!("{}, {}", text::clean(&next.by), text::time(next.at)));
+    page.field("by", &text::sanitize(by));
+    let takeovers = takeovers.iter().map(|next| format!("{}, {}", text::sanitize(&next.by), text::time(next.at)));
     page.fields("taken over", &takeovers.collect::<Vec<_>>());
-    page.field("reason", &started.reason.as_deref().map_or("none given".into(), text::clean));
-    page.field("origin", &text::clean(&started.origin));
+    page.field("reason", &started.reason.as_deref().map_or("none given".into(), text::sanitize));
+    page.field("origin", &text::sanitize(&started.origin));
     page.field("started", &text::time(*at));
     let duration = text::age(entry.duration(now));
     page.field(
@@ -109,21 +111,21 @@ pub fn detail(workload: &WorkloadRef, entry: &Chapter, record: &Record, columns:
         &entry.ended.map_or("not yet".to_owned(), |at| format!("{}, after {duration}", text::time(at))),
     );
     page.fields("supersedes", &started.supersedes.map(|run| format!("run {run}")).into_iter().collect::<Vec<_>>());
-    page.field("program", &text::clean(&started.program));
+    page.field("program", &text::sanitize(&started.version));
     page.field("steps", &started.policy.steps.to_string());
     page.gap();
-    for (i, (block, pods)) in before.iter().enumerate() {
+    for (i, (block, pods)) in baselines.iter().enumerate() {
         for (j, change) in changes(&started.target, block).iter().enumerate() {
             let label = if i + j == 0 { "change" } else { "" };
             page.field(label, &format!("{change} ({})", text::plural(*pods, "pod")));
         }
     }
-    if before.is_empty() {
+    if baselines.is_empty() {
         page.field("change", &format!("no pod was selected; target {}", wording::values(&started.target)));
     }
     page.gap();
     for (i, step) in steps.iter().enumerate() {
-        page.field(if i == 0 { "took" } else { "" }, &step_words(entry, step));
+        page.field(if i == 0 { "took" } else { "" }, &step_summary(entry, step));
     }
     let samples = samples_view::lines(started, steps);
     if !samples.is_empty() {
@@ -137,7 +139,7 @@ fn changes(target: &ContainerResources, before: &ContainerResources) -> Vec<Stri
     wording::changes(target, std::slice::from_ref(before), "→")
 }
 
-fn denied_words(denial: Option<&Denial>, run: u32) -> String {
+fn denied_label(denial: Option<&Denial>, run: u32) -> String {
     match denial {
         None => "no".to_owned(),
         Some(denial) if denial.run == run => "yes, by this run".to_owned(),
@@ -146,7 +148,7 @@ fn denied_words(denial: Option<&Denial>, run: u32) -> String {
 }
 
 /// `10%: 2 pods at 10:00:00Z, at target after 12s, passed after 72s`.
-fn step_words(entry: &Chapter, step: &StepRecord) -> String {
+fn step_summary(entry: &HistoryEntry, step: &StepRecord) -> String {
     let shares = entry.summary.started.policy.steps.shares();
     let share = shares.get(step.step).map_or_else(|| step.step.to_string(), ToString::to_string);
     let mut out = format!("{share}: {} at {}", text::plural(step.pods, "pod"), step.started.strftime("%H:%M:%SZ"));
@@ -161,38 +163,38 @@ fn step_words(entry: &Chapter, step: &StepRecord) -> String {
 }
 
 /// The full history of the given runs.
-pub fn json(context: Option<&str>, workload: &WorkloadRef, chapters: &[Chapter], record: &Record) -> Value {
+pub fn json(context: Option<&str>, workload: &WorkloadRef, chapters: &[HistoryEntry], record: &Record) -> Value {
     json!({
         "kind": "History",
         "context": context,
         "workload": workload,
-        "runs": chapters.iter().map(|entry| chapter_json(entry, record)).collect::<Vec<_>>(),
-        "denied": record.folded.denied.keys().collect::<Vec<_>>(),
+        "runs": chapters.iter().map(|entry| run_json(entry, record)).collect::<Vec<_>>(),
+        "denied": record.compacted.denied.keys().collect::<Vec<_>>(),
     })
 }
 
 /// The runs of several workloads, in the given order.
 pub fn json_of_all(
     context: Option<&str>,
-    all: &[(WorkloadRef, Chapter)],
+    all: &[(WorkloadRef, HistoryEntry)],
     records: &BTreeMap<WorkloadRef, Record>,
 ) -> Value {
     let items = all.iter().filter_map(|(workload, entry)| {
-        let mut item = chapter_json(entry, records.get(workload)?);
+        let mut item = run_json(entry, records.get(workload)?);
         item["workload"] = json!(workload);
         Some(item)
     });
     json!({"kind": "HistoryList", "context": context, "items": items.collect::<Vec<_>>()})
 }
 
-fn chapter_json(entry: &Chapter, record: &Record) -> Value {
-    let RunSummary { started, at, by, takeovers, not_restored, steps, before, ending, .. } = &entry.summary;
-    let before = before.iter().map(|(values, pods)| json!({"values": values, "pods": pods}));
+fn run_json(entry: &HistoryEntry, record: &Record) -> Value {
+    let RunSummary { started, at, by, takeovers, not_restored, steps, baselines, outcome, .. } = &entry.summary;
+    let baselines = baselines.iter().map(|(values, pods)| json!({"values": values, "pods": pods}));
     json!({
         "run": started.run,
         "revision": started.revision,
         "state": entry.state,
-        "ending": entry.ended.map(|_| ending),
+        "ending": entry.ended.map(|_| outcome),
         "startedAt": at,
         "endedAt": entry.ended,
         "by": by,
@@ -200,11 +202,11 @@ fn chapter_json(entry: &Chapter, record: &Record) -> Value {
         "reason": started.reason,
         "origin": started.origin,
         "supersedes": started.supersedes,
-        "program": started.program,
+        "program": started.version,
         "policy": started.policy,
         "eligible": started.eligible,
         "pods": entry.pods(),
-        "before": before.collect::<Vec<_>>(),
+        "before": baselines.collect::<Vec<_>>(),
         "target": started.target,
         "steps": steps,
         "notRestored": not_restored,
@@ -231,23 +233,27 @@ pub fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp)
     let last = record.run.as_ref().map(|run| run.summary(record.next_run_number(), now));
     for (revision, denial) in denials(record) {
         // The baselines are known only while the run is retained.
-        let run = record.folded.runs.iter().chain(&last).find(|run| run.started.run == denial.run);
-        let before = run.map(|run| run.before.as_slice()).unwrap_or_default();
+        let run = record.compacted.runs.iter().chain(&last).find(|run| run.started.run == denial.run);
+        let before = run.map(|run| run.baselines.as_slice()).unwrap_or_default();
         table.row([
             if wide { revision.to_owned() } else { revision[..SHORT.min(revision.len())].to_owned() },
-            text::fit(&change::cell(&denial.target, before), most).into_owned(),
+            text::truncate(&change::cell(&denial.target, before), most).into_owned(),
             format!("{} ago", text::age_at(denial.at, now)),
             denial.by.clone(),
             denial.run.to_string(),
             denial.cause.to_string(),
         ]);
     }
-    table.fit(if wide { usize::MAX } else { columns }, &[(5, Cut::End), (3, Cut::End), (1, Cut::End)]);
+    table.fit(
+        if wide { usize::MAX } else { columns },
+        &[(5, TruncateAt::End), (3, TruncateAt::End), (1, TruncateAt::End)],
+    );
     table.to_string()
 }
 
 fn denials(record: &Record) -> Vec<(&str, &Denial)> {
-    let mut all = record.folded.denied.iter().map(|(revision, denial)| (revision.as_str(), denial)).collect::<Vec<_>>();
+    let mut all =
+        record.compacted.denied.iter().map(|(revision, denial)| (revision.as_str(), denial)).collect::<Vec<_>>();
     all.sort_by_key(|(_, denial)| denial.at);
     all
 }

@@ -3,28 +3,28 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::history::chapters;
+use crate::core::history::history_entries;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::Ending;
-use crate::render::pictures::{self, Scribe};
+use crate::core::rollout::outcome::RunOutcome;
+use crate::render::pictures::{self, RecordBuilder};
 
-fn story() -> Scribe {
-    let (mut builder, pods) = (Scribe::new(), pictures::pods(11));
+fn story() -> RecordBuilder {
+    let (mut builder, pods) = (RecordBuilder::new(), pictures::pods(11));
     pictures::failed(&mut builder, &pods[..2]);
-    builder.pass(7200);
+    builder.advance(7200);
     builder.start('3', pictures::TWO, 11, Some("the nightly numbers, as agreed with the shop team in the meeting"));
     for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
         builder.step(step, &pods[from..to], to);
     }
-    builder.end(Ending::ValidatedWithoutPersistence, &[]);
-    builder.pass(86_400);
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    builder.advance(86_400);
     builder.start('7', pictures::ONE, 11, None);
-    builder.take(0, &pods[..2]);
+    builder.select(0, &pods[..2]);
     let cause = Cause::NotReady { pod: pods[0].name.clone(), waited: std::time::Duration::from_mins(5) };
-    builder.pass(400);
-    builder.write(vec![crate::core::journal::Entry::RollbackStarted { cause: cause.clone(), keeps: false }]);
-    builder.end(Ending::RollbackIncomplete { cause }, &["payments-7d4b9c6f5-zbqdb"]);
-    builder.pass(100);
+    builder.advance(400);
+    builder.write(vec![crate::core::journal::Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
+    builder.end(RunOutcome::RollbackIncomplete { cause }, &["payments-7d4b9c6f5-zbqdb"]);
+    builder.advance(100);
     builder.start('9', pictures::ONE, 11, None);
     builder.step(0, &pods[..2], 2);
     builder
@@ -37,7 +37,7 @@ fn story() -> Scribe {
 fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
     let builder = story();
     let now = pictures::at(builder.now);
-    let text = table(&chapters(&builder.record, &pictures::held(), now), wide, columns, now);
+    let text = table(&history_entries(&builder.record, &pictures::held(), now), wide, columns, now);
     if !wide {
         pictures::assert_fits(&text, columns);
     }
@@ -48,7 +48,7 @@ fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
 fn the_runs_of_a_namespace_name_their_workload() {
     let builder = story();
     let now = pictures::at(builder.now);
-    let chapters = chapters(&builder.record, &pictures::held(), now);
+    let chapters = history_entries(&builder.record, &pictures::held(), now);
     let all = chapters.into_iter().rev().map(|chapter| (pictures::reference(), chapter)).collect::<Vec<_>>();
     let text = table_of_all(&all, false, 80, now);
     pictures::assert_fits(&text, 80);
@@ -63,7 +63,7 @@ fn the_runs_of_a_namespace_name_their_workload() {
 fn details(#[case] name: &str, #[case] at: usize) {
     let builder = story();
     let now = pictures::at(builder.now);
-    let chapters = chapters(&builder.record, &pictures::held(), now);
+    let chapters = history_entries(&builder.record, &pictures::held(), now);
     let text = detail(&pictures::reference(), &chapters[at], &builder.record, 80, now);
     pictures::assert_fits(&text, 80);
     insta::assert_snapshot!(format!("history_run_{name}"), text);
@@ -73,15 +73,15 @@ fn details(#[case] name: &str, #[case] at: usize) {
 fn every_takeover_is_listed() {
     let mut builder = story();
     for by in ["ana@laptop", "bob@desk", "bob@desk", "ana@laptop"] {
-        builder.pass(60);
+        builder.advance(60);
         builder.write_as(by, vec![crate::core::journal::Entry::Resumed]);
     }
-    builder.end(Ending::ValidatedWithoutPersistence, &[]);
-    builder.pass(60);
-    let cause = Cause::Asked { by: "root@vm".into() };
-    builder.write_as("root@vm", vec![crate::core::journal::Entry::RollbackStarted { cause, keeps: false }]);
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    builder.advance(60);
+    let cause = Cause::Requested { by: "root@vm".into() };
+    builder.write_as("root@vm", vec![crate::core::journal::Entry::RollbackStarted { cause, is_abort: false }]);
     let now = pictures::at(builder.now);
-    let chapters = chapters(&builder.record, &pictures::held(), now);
+    let chapters = history_entries(&builder.record, &pictures::held(), now);
     let text = detail(&pictures::reference(), &chapters[3], &builder.record, 80, now);
     let at = |back: u64| text::time(pictures::at(builder.now - back));
     let names = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)].map(|(by, back)| format!("{by}, {}", at(back)));
@@ -106,7 +106,8 @@ fn the_deny_list() {
 fn an_active_run_has_no_ending_in_json() {
     let builder = story();
     let now = pictures::at(builder.now);
-    let json = json(None, &pictures::reference(), &chapters(&builder.record, &pictures::held(), now), &builder.record);
+    let json =
+        json(None, &pictures::reference(), &history_entries(&builder.record, &pictures::held(), now), &builder.record);
     let runs = json["runs"].as_array().unwrap();
     assert_eq!(runs.len(), 4);
     assert_eq!(runs[0]["denied"], true);

@@ -7,24 +7,25 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::mode::{Mode, OutputFlag, Progress};
-use super::pictures::{self, Scribe};
-use super::stories::{self, Paper, Story};
+use super::pictures::{self, RecordBuilder};
+use super::stories::{self, EventScript, SharedBuffer};
 use super::{Streams, history_view, plan_view, reporter, status_list, status_view, text};
-use crate::core::before::DryRun;
-use crate::core::history::chapters;
-use crate::core::journal::{Append, Folded, Record};
+use crate::core::before::DryRunResult;
+use crate::core::history::history_entries;
+use crate::core::journal::{Append, CompactedHistory, Record};
 use crate::core::pod::PodView;
 use crate::core::rollout::cause::Cause;
 use crate::core::rollout::event::Event;
-use crate::core::rollout::observation::ResizeAnswer;
-use crate::core::rollout::outcome::{Conclusion, Ending, Stop};
+use crate::core::rollout::observation::ResizePatchResult;
+use crate::core::rollout::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::rollout::waiting::WaitReason;
 use crate::core::startup::StartupFailure;
-use crate::core::status::Operator;
+use crate::core::status::LeaseHolder;
 use crate::core::testing;
 
 /// Escape sequences that the live view never uses, and control characters that no output uses.
-const NEVER: &[&str] = &["\x1b[2J", "\x1b[999", "\x1b]", "\x1bc", "\x1b[6n", "\x1b[31;7", "\x07", "\x08", "\x0b", "\0"];
+const FORBIDDEN: &[&str] =
+    &["\x1b[2J", "\x1b[999", "\x1b]", "\x1bc", "\x1b[6n", "\x1b[31;7", "\x07", "\x08", "\x0b", "\0"];
 
 fn hostile() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
@@ -50,11 +51,11 @@ fn hostile() -> impl Strategy<Value = String> {
 /// `lines` must accept every output line.
 #[track_caller]
 fn check(what: &str, shown: &str, lines: impl Fn(&str) -> bool) {
-    for never in NEVER {
+    for never in FORBIDDEN {
         assert!(!shown.contains(never), "{what}: {never:?} in {shown:?}");
     }
     let odd =
-        shown.chars().find(|c| !matches!(c, '\n' | '\r' | '\x1b') && text::clean(&c.to_string()) != c.to_string());
+        shown.chars().find(|c| !matches!(c, '\n' | '\r' | '\x1b') && text::sanitize(&c.to_string()) != c.to_string());
     assert_eq!(odd, None, "{what}: {shown:?}");
     for line in shown.lines() {
         assert!(!line.starts_with("FORGED") && lines(line), "{what}: {line:?}");
@@ -87,11 +88,11 @@ fn poison_cause(cause: &mut Cause, bad: &str) {
             (*evaluator, *message, *query) = (bad.into(), bad.into(), bad.into());
         }
         Cause::Inconclusive { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
-        Cause::NothingLeft { message } | Cause::WorkloadGone { message } | Cause::StartupInconclusive { message } => {
+        Cause::NoPodsLeft { message } | Cause::WorkloadGone { message } | Cause::StartupInconclusive { message } => {
             *message = bad.into();
         }
-        Cause::Displaces { pods } => *pods = vec![bad.into()],
-        Cause::Asked { by } => *by = bad.into(),
+        Cause::Preempted { pods } => *pods = vec![bad.into()],
+        Cause::Requested { by } => *by = bad.into(),
     }
 }
 
@@ -104,27 +105,27 @@ fn poison_reason(reason: &mut WaitReason, bad: &str) {
         | WaitReason::Boosted { pod, .. }
         | WaitReason::Settling { pod }
         | WaitReason::Evicting { pod, .. }
-        | WaitReason::Successor { pod }
+        | WaitReason::EvictedReplacement { pod }
         | WaitReason::Startup { pod }
         | WaitReason::TrialDeletion { pod }
         | WaitReason::Replacement { pod } => {
             *pod = bad.into();
         }
-        WaitReason::Holder { workload, holder } => (*workload, *holder) = (bad.into(), bad.into()),
+        WaitReason::Lease { workload, holder } => (*workload, *holder) = (bad.into(), bad.into()),
         WaitReason::Budget { name } => *name = bad.into(),
-        WaitReason::Cluster { message } | WaitReason::MetricsAgain { message, .. } => *message = bad.into(),
-        WaitReason::SecondLook { evaluator } => *evaluator = bad.into(),
-        WaitReason::AnotherLook { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
+        WaitReason::ApiServer { message } | WaitReason::MetricsRetry { message, .. } => *message = bad.into(),
+        WaitReason::SecondMeasurement { evaluator } => *evaluator = bad.into(),
+        WaitReason::RepeatMeasurement { evaluator, message } => (*evaluator, *message) = (bad.into(), bad.into()),
         WaitReason::Metrics
         | WaitReason::StayingReady { .. }
         | WaitReason::Pause
         | WaitReason::Persistence
-        | WaitReason::Operator
+        | WaitReason::Resume
         | WaitReason::Unavailable { .. }
         | WaitReason::NoPods
         | WaitReason::Template
-        | WaitReason::Delivery
-        | WaitReason::Answers { .. } => {}
+        | WaitReason::Deploy
+        | WaitReason::Responses { .. } => {}
     }
 }
 
@@ -136,10 +137,10 @@ fn poison_event(event: &mut Event, bad: &str) {
             started.workload.namespace = bad.into();
             started.context = Some(bad.into());
             started.operator = bad.into();
-            for refused in &mut started.refused {
+            for refused in &mut started.ineligible {
                 (refused.name, refused.message) = (bad.into(), bad.into());
             }
-            for blocks in [&mut started.target, &mut started.template].into_iter().chain(&mut started.before) {
+            for blocks in [&mut started.target, &mut started.template].into_iter().chain(&mut started.baselines) {
                 *blocks = std::mem::take(blocks).into_values().map(|block| (bad.to_owned(), block)).collect();
             }
         }
@@ -150,10 +151,10 @@ fn poison_event(event: &mut Event, bad: &str) {
         }
         Event::RollbackStarted { cause, .. } => poison_cause(cause, bad),
         Event::AnalysisStarted { evaluators, .. } => evaluators.iter_mut().for_each(|name| *name = bad.into()),
-        Event::Looked { look, .. } => {
-            (look.evaluator, look.query) = (bad.into(), bad.into());
-            look.remarks.push(bad.into());
-            for pod in &mut look.pods {
+        Event::Measured { measurement, .. } => {
+            (measurement.evaluator, measurement.query) = (bad.into(), bad.into());
+            measurement.remarks.push(bad.into());
+            for pod in &mut measurement.pods {
                 (pod.sample.name, pod.sample.container) = (bad.into(), bad.into());
             }
         }
@@ -165,14 +166,16 @@ fn poison_event(event: &mut Event, bad: &str) {
         Event::Notice { message, .. } => *message = bad.into(),
         Event::Result(result) => {
             match &mut result.conclusion {
-                Conclusion::Ended(Ending::RolledBack { cause } | Ending::RollbackIncomplete { cause }) => {
+                Conclusion::Ended(RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause }) => {
                     poison_cause(cause, bad);
                 }
-                Conclusion::Ended(Ending::Aborted { by }) => *by = bad.into(),
-                Conclusion::Stopped(Stop::Inconclusive { evaluator, message }) => {
+                Conclusion::Ended(RunOutcome::Aborted { by }) => *by = bad.into(),
+                Conclusion::Stopped(StopReason::Inconclusive { evaluator, message }) => {
                     (*evaluator, *message) = (bad.into(), bad.into());
                 }
-                Conclusion::Stopped(Stop::Refused { message } | Stop::LostLock { holder: message, .. }) => {
+                Conclusion::Stopped(
+                    StopReason::Refused { message } | StopReason::LostLease { holder: message, .. },
+                ) => {
                     *message = bad.into();
                 }
                 Conclusion::Ended(_) | Conclusion::Stopped(_) => {}
@@ -182,8 +185,8 @@ fn poison_event(event: &mut Event, bad: &str) {
             for pod in &mut result.pods {
                 (pod.name, pod.message) = (bad.into(), bad.into());
             }
-            result.born_with =
-                std::mem::take(&mut result.born_with).into_values().map(|block| (bad.to_owned(), block)).collect();
+            result.new_pod_values =
+                std::mem::take(&mut result.new_pod_values).into_values().map(|block| (bad.to_owned(), block)).collect();
             result.next.iter_mut().for_each(|next| *next = format!("kubectl kapr status deployment/{bad}"));
         }
         Event::StepAtTarget { .. } | Event::StepPassed { .. } => {}
@@ -192,18 +195,18 @@ fn poison_event(event: &mut Event, bad: &str) {
 
 fn endings(bad: &str) -> Vec<Conclusion> {
     vec![
-        Conclusion::Stopped(Stop::Refused { message: bad.into() }),
-        Conclusion::Stopped(Stop::LostLock { holder: bad.into(), became: Some(bad.into()) }),
-        Conclusion::Stopped(Stop::SupersedeWished { by: bad.into() }),
-        Conclusion::Ended(Ending::Aborted { by: bad.into() }),
-        Conclusion::Ended(Ending::RolledBack { cause: Cause::Asked { by: bad.into() } }),
+        Conclusion::Stopped(StopReason::Refused { message: bad.into() }),
+        Conclusion::Stopped(StopReason::LostLease { holder: bad.into(), takeover: Some(bad.into()) }),
+        Conclusion::Stopped(StopReason::SupersedeRequested { by: bad.into() }),
+        Conclusion::Ended(RunOutcome::Aborted { by: bad.into() }),
+        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { by: bad.into() } }),
     ]
 }
 
-fn poisoned(bad: &str) -> Vec<Story> {
+fn poisoned(bad: &str) -> Vec<EventScript> {
     let mut all = vec![stories::healthy(), stories::deferred(), stories::rolled_back(), stories::many(40)];
     for conclusion in endings(bad) {
-        let mut script = Story::begin(2, "100%");
+        let mut script = EventScript::begin(2, "100%");
         script.good_step(0);
         script.result(conclusion, 7, &["kubectl kapr resume"]);
         all.push(script);
@@ -214,8 +217,8 @@ fn poisoned(bad: &str) -> Vec<Story> {
     all
 }
 
-fn told(script: &Story, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
-    let (stdout, stderr) = (Paper::default(), Paper::default());
+fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
+    let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
     let streams = Streams {
         stdout: Box::new(stdout.clone()),
         stderr: Box::new(stderr.clone()),
@@ -223,7 +226,7 @@ fn told(script: &Story, progress: Progress, output: OutputFlag, color: bool) -> 
         watching: false,
     };
     let mode = Mode { progress, output, color_stdout: color, color_stderr: color };
-    stories::tell(script, &mut *reporter(mode, streams));
+    stories::replay_events(script, &mut *reporter(mode, streams));
     (stdout.text(), stderr.text())
 }
 
@@ -273,35 +276,37 @@ fn poison_pods(pods: &mut [PodView], bad: &str) {
 }
 
 /// The output of the read-only commands for a record and its pods.
-fn pages(builder: &Scribe, mut pods: Vec<PodView>, bad: &str, now: Timestamp) -> Vec<(&'static str, String)> {
+fn pages(builder: &RecordBuilder, mut pods: Vec<PodView>, bad: &str, now: Timestamp) -> Vec<(&'static str, String)> {
     let appends = builder.written.iter().map(|append| poison_append(append, bad));
-    let record = Record::fold(Folded::default(), appends).unwrap();
+    let record = Record::replay(CompactedHistory::default(), appends).unwrap();
     poison_pods(&mut pods, bad);
-    let operator = Operator::Held { identity: format!("{bad}:1:2"), since: Some(now), renewed: None, silent: None };
-    let mut status = pictures::picture(record.clone(), pods.clone(), operator.clone(), now);
+    let operator =
+        LeaseHolder::Held { identity: format!("{bad}:1:2"), since: Some(now), renewed: None, expired_age: None };
+    let mut status = pictures::build_status(record.clone(), pods.clone(), operator.clone(), now);
     status.workload.name = bad.into();
     status.workload.namespace = bad.into();
     status.gone = Some(bad.into());
     let view = status_view::StatusView { context: Some(bad), status: &status, now };
-    let chapters = chapters(&record, &operator, now);
+    let chapters = history_entries(&record, &operator, now);
     let mut reference = pictures::reference();
     reference.name = bad.into();
     let mut workload = pictures::workload();
     workload.reference = reference.clone();
     let target = pictures::containers(&[(bad, "requests.cpu=25m")]);
-    let decided = testing::decided(&reference, &target);
-    let mut facts = testing::facts(workload, &pods, &decided);
+    let spec = testing::run_spec(&reference, &target);
+    let mut facts = testing::preflight_report(workload, &pods, &spec);
     let (node, refused) =
-        (ResizeAnswer::NodeCapacity { message: bad.into() }, ResizeAnswer::Refused { message: bad.into() });
-    facts.answers = [node, refused].map(|answer| DryRun { pod: bad.into(), pods: vec![0, 1], answer }).into();
-    let denial = record.folded.denied.values().next().cloned();
-    facts.record.folded.denied.extend(denial.map(|denial| (decided.revision().to_string(), denial)));
-    let planned = plan_view::PlanView { context: Some(bad), decided: &decided, facts: &facts };
-    let listed = [Ok(record.clone()), Err(bad.to_owned())].map(|record| status_list::Listed {
+        (ResizePatchResult::NodeCapacity { message: bad.into() }, ResizePatchResult::Refused { message: bad.into() });
+    facts.dry_runs =
+        [node, refused].map(|response| DryRunResult { pod: bad.into(), pods: vec![0, 1], response }).into();
+    let denial = record.compacted.denied.values().next().cloned();
+    facts.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
+    let planned = plan_view::PlanView { context: Some(bad), decided: &spec, facts: &facts };
+    let listed = [Ok(record.clone()), Err(bad.to_owned())].map(|record| status_list::StatusRow {
         context: Some(bad.to_owned()),
         workload: reference.clone(),
         record,
-        operator: Operator::Unknown(bad.into()),
+        holder: LeaseHolder::Unknown(bad.into()),
     });
     let mut pages = vec![
         ("denied", history_view::denied_table(&record, true, usize::MAX, now)),
@@ -319,7 +324,7 @@ fn pages(builder: &Scribe, mut pods: Vec<PodView>, bad: &str, now: Timestamp) ->
 }
 
 /// An extreme value to substitute into a record.
-fn absurd() -> impl Strategy<Value = Value> {
+fn extreme_value() -> impl Strategy<Value = Value> {
     prop_oneof![
         Just(json!(0)),
         Just(json!(u64::MAX)),
@@ -355,7 +360,7 @@ proptest! {
 
     #[test]
     fn extreme_record_values_do_not_panic(
-        changes in proptest::collection::vec((any::<prop::sample::Index>(), absurd()), 1..12),
+        changes in proptest::collection::vec((any::<prop::sample::Index>(), extreme_value()), 1..12),
         late in any::<bool>(),
     ) {
         let (mut builder, pods) = pictures::deferred(5, pictures::ONE);
@@ -366,7 +371,7 @@ proptest! {
             *value.pointer_mut(&found[at.index(found.len())]).unwrap() = put;
             // Keep the change only if the record is still valid.
             if let Ok(written) = serde_json::from_value::<Vec<Append>>(value)
-                && Record::fold(Folded::default(), written.clone()).is_ok()
+                && Record::replay(CompactedHistory::default(), written.clone()).is_ok()
             {
                 builder.written = written;
             }
@@ -378,16 +383,16 @@ proptest! {
     #[test]
     fn reporters_escape_untrusted_text(bad in hostile()) {
         for script in poisoned(&bad) {
-            let (summary, plain) = told(&script, Progress::Plain, OutputFlag::Text, false);
+            let (summary, plain) = render_streams(&script, Progress::Plain, OutputFlag::Text, false);
             check_plain("summary", &summary);
             check_plain("plain", &plain);
             check("plain", &plain, |line| line.starts_with("2026-03-01T1"));
-            let (json, lines) = told(&script, Progress::Json, OutputFlag::Json, false);
+            let (json, lines) = render_streams(&script, Progress::Json, OutputFlag::Json, false);
             for text in [json, lines] {
                 check_plain("json", &text);
                 prop_assert!(text.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
             }
-            let (_, live) = told(&script, Progress::Live, OutputFlag::Text, true);
+            let (_, live) = render_streams(&script, Progress::Live, OutputFlag::Text, true);
             check("live", &live, |_| true);
         }
     }
@@ -404,7 +409,7 @@ proptest! {
     #[test]
     fn json_escaping_preserves_the_value(bad in hostile()) {
         let value = json!({ "a": bad, bad.clone(): [bad] });
-        let shown = text::json(&value.to_string()).into_owned();
+        let shown = text::sanitize_json(&value.to_string()).into_owned();
         check_plain("json", &shown);
         prop_assert_eq!(serde_json::from_str::<Value>(&shown).unwrap(), value);
     }

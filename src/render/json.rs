@@ -32,7 +32,7 @@ impl<E: Serialize> Reporter<E> for Json {
     fn event(&mut self, at: Timestamp, event: &E) {
         let mut line = serde_json::to_string(&Line { at, event }).expect("an event has string keys and finite numbers");
         line.push('\n');
-        self.to.put(&text::json(&line));
+        self.to.write(&text::sanitize_json(&line));
     }
 
     fn finish(&mut self) -> io::Result<()> {

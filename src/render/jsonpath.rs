@@ -5,23 +5,23 @@ use serde_json::Value;
 
 /// A node of a parsed template.
 #[derive(Debug, PartialEq)]
-enum Part {
+enum TemplateNode {
     Text(String),
-    Path(Vec<Hop>),
+    Path(Vec<PathSegment>),
     /// Repeated for each value that the path matches.
-    Range(Vec<Hop>, Vec<Part>),
+    Range(Vec<PathSegment>, Vec<TemplateNode>),
 }
 
 /// One segment of a path.
 #[derive(Debug, PartialEq)]
-enum Hop {
+enum PathSegment {
     Field(String),
     /// A negative index counts from the end.
     Index(i64),
     All,
     /// `[?(@.path=="text")]`, or the same with `!=`.
-    Only {
-        path: Vec<Hop>,
+    Filter {
+        path: Vec<PathSegment>,
         equal: bool,
         value: String,
     },
@@ -43,19 +43,19 @@ pub fn print(template: &str, document: &Value) -> Result<String, String> {
 }
 
 /// A token: literal text, or the content of a pair of braces.
-enum Piece {
+enum TemplateToken {
     Text(String),
     Braces(String),
 }
 
-fn pieces(template: &str) -> Result<Vec<Piece>, String> {
+fn pieces(template: &str) -> Result<Vec<TemplateToken>, String> {
     let (mut found, mut rest) = (Vec::new(), template);
     while let Some((text, behind)) = rest.split_once('{') {
         let end = closing(behind, '}').ok_or_else(|| format!("{{{behind:?} has no closing brace"))?;
-        found.extend([Piece::Text(text.to_owned()), Piece::Braces(behind[..end].trim().to_owned())]);
+        found.extend([TemplateToken::Text(text.to_owned()), TemplateToken::Braces(behind[..end].trim().to_owned())]);
         rest = &behind[end + 1..];
     }
-    found.push(Piece::Text(rest.to_owned()));
+    found.push(TemplateToken::Text(rest.to_owned()));
     Ok(found)
 }
 
@@ -74,22 +74,22 @@ fn closing(text: &str, wanted: char) -> Option<usize> {
 }
 
 /// Parses up to the end of input or an `{end}`. Returns `true` in the latter case.
-fn parts(pieces: &mut impl Iterator<Item = Piece>) -> Result<(Vec<Part>, bool), String> {
+fn parts(pieces: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<TemplateNode>, bool), String> {
     let mut found = Vec::new();
     while let Some(piece) = pieces.next() {
         found.push(match piece {
-            Piece::Text(text) => Part::Text(text),
-            Piece::Braces(inner) if inner == "end" => return Ok((found, true)),
-            Piece::Braces(inner) => match (inner.strip_prefix("range "), unquoted(&inner)) {
+            TemplateToken::Text(text) => TemplateNode::Text(text),
+            TemplateToken::Braces(inner) if inner == "end" => return Ok((found, true)),
+            TemplateToken::Braces(inner) => match (inner.strip_prefix("range "), unquoted(&inner)) {
                 (Some(list), _) => {
                     let (inside, ended) = parts(pieces)?;
                     if !ended {
                         return Err(format!("{{{inner}}} has no {{end}}"));
                     }
-                    Part::Range(path(list.trim())?, inside)
+                    TemplateNode::Range(path(list.trim())?, inside)
                 }
-                (None, Some(text)) => Part::Text(text),
-                (None, None) => Part::Path(path(&inner)?),
+                (None, Some(text)) => TemplateNode::Text(text),
+                (None, None) => TemplateNode::Path(path(&inner)?),
             },
         });
     }
@@ -103,7 +103,7 @@ fn unquoted(text: &str) -> Option<String> {
     Some(inner.replace("\\n", "\n").replace("\\t", "\t").replace("\\\"", "\""))
 }
 
-fn path(text: &str) -> Result<Vec<Hop>, String> {
+fn path(text: &str) -> Result<Vec<PathSegment>, String> {
     let unknown = || format!("{text:?} is not a valid path: use a form such as .items[0].name or .items[*].name");
     let mut rest = text.trim_start_matches(['$', '@']);
     let mut hops = Vec::new();
@@ -118,8 +118,8 @@ fn path(text: &str) -> Result<Vec<Hop>, String> {
             match name.as_str() {
                 "" if next.starts_with('[') || next.is_empty() => {}
                 "" => return Err(unknown()),
-                "*" => hops.push(Hop::All),
-                _ => hops.push(Hop::Field(name)),
+                "*" => hops.push(PathSegment::All),
+                _ => hops.push(PathSegment::Field(name)),
             }
             rest = next;
         }
@@ -143,9 +143,9 @@ fn field(text: &str) -> (String, &str) {
     (name, "")
 }
 
-fn bracket(inner: &str) -> Option<Hop> {
+fn bracket(inner: &str) -> Option<PathSegment> {
     if inner == "*" {
-        return Some(Hop::All);
+        return Some(PathSegment::All);
     }
     if let Some(filter) = inner.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
         let (equal, (left, right)) = match filter.split_once("!=") {
@@ -154,31 +154,31 @@ fn bracket(inner: &str) -> Option<Hop> {
         };
         let right = right.trim();
         let value = unquoted(right).unwrap_or_else(|| right.to_owned());
-        return Some(Hop::Only { path: path(left.trim()).ok()?, equal, value });
+        return Some(PathSegment::Filter { path: path(left.trim()).ok()?, equal, value });
     }
-    unquoted(inner).map(Hop::Field).or_else(|| inner.parse().ok().map(Hop::Index))
+    unquoted(inner).map(PathSegment::Field).or_else(|| inner.parse().ok().map(PathSegment::Index))
 }
 
-fn find<'a>(value: &'a Value, path: &[Hop]) -> Vec<&'a Value> {
+fn find<'a>(value: &'a Value, path: &[PathSegment]) -> Vec<&'a Value> {
     path.iter().fold(vec![value], |found, hop| found.into_iter().flat_map(|value| next(value, hop)).collect())
 }
 
-fn next<'a>(value: &'a Value, hop: &Hop) -> Vec<&'a Value> {
+fn next<'a>(value: &'a Value, hop: &PathSegment) -> Vec<&'a Value> {
     let children = || match value {
         Value::Array(items) => items.iter().collect(),
         Value::Object(fields) => fields.values().collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
     };
     match hop {
-        Hop::Field(name) => value.get(name).into_iter().collect(),
-        Hop::All => children(),
-        Hop::Index(index) => {
+        PathSegment::Field(name) => value.get(name).into_iter().collect(),
+        PathSegment::All => children(),
+        PathSegment::Index(index) => {
             let all = children();
             let back = usize::try_from(index.unsigned_abs()).ok();
             let at = if *index < 0 { back.and_then(|back| all.len().checked_sub(back)) } else { back };
             at.and_then(|at| all.get(at).copied()).into_iter().collect()
         }
-        Hop::Only { path, equal, value } => {
+        PathSegment::Filter { path, equal, value } => {
             let has = |child: &&Value| find(child, path).iter().any(|found| text(found) == *value) == *equal;
             children().into_iter().filter(has).collect()
         }
@@ -189,15 +189,17 @@ fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-fn write(parts: &[Part], document: &Value, out: &mut String) {
+fn write(parts: &[TemplateNode], document: &Value, out: &mut String) {
     for part in parts {
         match part {
-            Part::Text(text) => out.push_str(text),
-            Part::Path(path) => {
+            TemplateNode::Text(text) => out.push_str(text),
+            TemplateNode::Path(path) => {
                 let found = find(document, path).into_iter().filter(|value| !value.is_null()).map(text);
                 out.push_str(&found.collect::<Vec<_>>().join(" "));
             }
-            Part::Range(path, inside) => find(document, path).into_iter().for_each(|value| write(inside, value, out)),
+            TemplateNode::Range(path, inside) => {
+                find(document, path).into_iter().for_each(|value| write(inside, value, out))
+            }
         }
     }
 }

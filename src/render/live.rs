@@ -10,7 +10,7 @@ use std::io;
 use anstream::adapter::strip_str;
 use jiff::{SignedDuration, Timestamp};
 
-use super::scene::Scene;
+use super::scene::RunViewModel;
 use super::sink::Sink;
 use super::{Reporter, text};
 use crate::core::rollout::event::Event;
@@ -24,7 +24,7 @@ pub fn stderr_size() -> Option<(u16, u16)> {
 }
 
 /// A view model that folds events into lines.
-pub trait Picture: Send {
+pub trait LiveView: Send {
     type Event;
 
     fn apply(&mut self, at: Timestamp, event: &Self::Event);
@@ -36,12 +36,12 @@ pub trait Picture: Send {
     fn ends_with(event: &Self::Event) -> bool;
 
     /// Lines that remain on the terminal above the summary.
-    fn stays(&self) -> Vec<String> {
+    fn persistent_lines(&self) -> Vec<String> {
         Vec::new()
     }
 }
 
-impl Picture for Scene {
+impl LiveView for RunViewModel {
     type Event = Event;
 
     fn apply(&mut self, at: Timestamp, event: &Event) {
@@ -56,32 +56,32 @@ impl Picture for Scene {
         matches!(event, Event::Result(_))
     }
 
-    fn stays(&self) -> Vec<String> {
+    fn persistent_lines(&self) -> Vec<String> {
         self.warnings().map(|warning| format!("Warning: {warning}\r\n")).collect()
     }
 }
 
-pub struct Live<P = Scene> {
+pub struct Live<P = RunViewModel> {
     to: Sink,
     size: Size,
     colored: bool,
-    scene: P,
+    view: P,
     /// The time of the last draw.
     drawn: Option<Timestamp>,
     /// The width of each line in the last draw.
     widths: Vec<usize>,
     /// An event arrived since the last draw.
-    stale: bool,
+    dirty: bool,
     /// The view is closed.
-    over: bool,
+    closed: bool,
 }
 
 /// The minimum interval between draws.
-const FASTEST: SignedDuration = SignedDuration::from_millis(100);
+const MIN_DRAW_INTERVAL: SignedDuration = SignedDuration::from_millis(100);
 /// The maximum interval between draws, to keep ages current.
-const SLOWEST: SignedDuration = SignedDuration::from_secs(1);
+const MAX_DRAW_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
 /// The fallback terminal size.
-const USUAL_SIZE: (u16, u16) = (80, 24);
+const DEFAULT_SIZE: (u16, u16) = (80, 24);
 
 const HIDE_CURSOR: &str = "\x1b[?25l";
 /// Synchronized output. Terminals without support ignore it.
@@ -96,30 +96,30 @@ pub const RESTORE: &str = "\r\x1b[J\x1b[?2026l\x1b[?25h";
 
 impl Live {
     pub fn new(to: Sink, size: Size, colored: bool) -> Self {
-        Self::of(Scene::default(), to, size, colored)
+        Self::of(RunViewModel::default(), to, size, colored)
     }
 
     /// Sets watch mode, in which Ctrl-C stops only the view.
     #[must_use]
     pub fn watching(mut self, watching: bool) -> Self {
-        self.scene.watching = watching;
+        self.view.watching = watching;
         self
     }
 }
 
-impl<P: Picture> Live<P> {
+impl<P: LiveView> Live<P> {
     fn draw_if_due(&mut self, now: Timestamp) {
-        let pause = if self.stale { FASTEST } else { SLOWEST };
-        if !self.over && self.drawn.is_none_or(|drawn| now.duration_since(drawn) >= pause) {
+        let pause = if self.dirty { MIN_DRAW_INTERVAL } else { MAX_DRAW_INTERVAL };
+        if !self.closed && self.drawn.is_none_or(|drawn| now.duration_since(drawn) >= pause) {
             self.draw(now);
         }
     }
 
     fn draw(&mut self, now: Timestamp) {
-        let (columns, rows) = (self.size)().filter(|(c, r)| *c > 0 && *r > 0).unwrap_or(USUAL_SIZE);
+        let (columns, rows) = (self.size)().filter(|(c, r)| *c > 0 && *r > 0).unwrap_or(DEFAULT_SIZE);
         // Leave one column and one row free: a full last column wraps in some terminals, and a full screen scrolls.
         let (width, height) = (usize::from(columns) - 1, usize::from(rows) - 1);
-        let lines = self.scene.lines(width, height, now, self.colored);
+        let lines = self.view.lines(width, height, now, self.colored);
         if lines.is_empty() {
             return;
         }
@@ -133,17 +133,17 @@ impl<P: Picture> Live<P> {
             let _ = write!(out, "\x1b[{}A", lines.len() - 1);
         }
         let _ = write!(out, "\r{END_UPDATE}");
-        self.to.put(&out);
+        self.to.write(&out);
         self.widths = lines.iter().map(|line| text::width(&strip_str(line).to_string())).collect();
         self.drawn = Some(now);
-        self.stale = false;
+        self.dirty = false;
     }
 }
 
 impl<P> Live<P> {
     /// A live view of any view model.
-    pub fn of(scene: P, to: Sink, size: Size, colored: bool) -> Self {
-        Self { to, size, colored, scene, drawn: None, widths: Vec::new(), stale: false, over: false }
+    pub fn of(view: P, to: Sink, size: Size, colored: bool) -> Self {
+        Self { to, size, colored, view, drawn: None, widths: Vec::new(), dirty: false, closed: false }
     }
 
     /// Whether the old block, rewrapped at the new width, exceeds the screen. Its top has then scrolled away and the
@@ -154,20 +154,20 @@ impl<P> Live<P> {
 
     fn clear(&mut self) {
         if self.drawn.take().is_some() {
-            self.to.put(RESTORE);
+            self.to.write(RESTORE);
         }
-        self.over = true;
+        self.closed = true;
     }
 }
 
-impl<P: Picture> Reporter<P::Event> for Live<P> {
+impl<P: LiveView> Reporter<P::Event> for Live<P> {
     fn event(&mut self, at: Timestamp, event: &P::Event) {
-        self.scene.apply(at, event);
-        self.stale = true;
+        self.view.apply(at, event);
+        self.dirty = true;
         if P::ends_with(event) {
             // The summary replaces the view.
             self.clear();
-            self.to.put(&self.scene.stays().concat());
+            self.to.write(&self.view.persistent_lines().concat());
         } else {
             self.draw_if_due(at);
         }
@@ -195,24 +195,24 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use super::*;
-    use crate::render::stories::{self, Paper, Story};
+    use crate::render::stories::{self, EventScript, SharedBuffer};
 
     /// A live view on an emulated terminal.
-    struct Desk {
+    struct TestTerminal {
         live: Live,
-        paper: Paper,
+        output: SharedBuffer,
         seen: usize,
         size: Arc<Mutex<(u16, u16)>>,
         terminal: vt100::Parser,
     }
 
-    impl Desk {
+    impl TestTerminal {
         fn new(columns: u16, rows: u16) -> Self {
-            let (paper, size) = (Paper::default(), Arc::new(Mutex::new((columns, rows))));
+            let (output, size) = (SharedBuffer::default(), Arc::new(Mutex::new((columns, rows))));
             let asked = Arc::clone(&size);
             let live =
-                Live::new(Sink::new(Box::new(paper.clone())), Box::new(move || Some(*asked.lock().unwrap())), false);
-            Self { live, paper, seen: 0, size, terminal: vt100::Parser::new(rows, columns, 100) }
+                Live::new(Sink::new(Box::new(output.clone())), Box::new(move || Some(*asked.lock().unwrap())), false);
+            Self { live, output, seen: 0, size, terminal: vt100::Parser::new(rows, columns, 100) }
         }
 
         fn resize(&mut self, columns: u16, rows: u16) {
@@ -220,7 +220,7 @@ mod tests {
             self.terminal.screen_mut().set_size(rows, columns);
         }
 
-        fn tell(&mut self, script: &Story) {
+        fn replay(&mut self, script: &EventScript) {
             for (at, event) in &script.events {
                 self.live.event(*at, event);
             }
@@ -228,14 +228,14 @@ mod tests {
 
         /// The visible screen contents.
         fn screen(&mut self) -> String {
-            let text = self.paper.text();
+            let text = self.output.text();
             self.terminal.process(&text.as_bytes()[self.seen..]);
             self.seen = text.len();
             self.terminal.screen().contents()
         }
     }
 
-    fn unfinished() -> Story {
+    fn unfinished() -> EventScript {
         let mut script = stories::deferred();
         script.events.pop();
         script
@@ -244,10 +244,10 @@ mod tests {
     #[test]
     fn the_first_event_is_drawn_at_once_and_the_rest_in_place() {
         let script = unfinished();
-        let mut term = Desk::new(80, 24);
+        let mut term = TestTerminal::new(80, 24);
         term.live.event(script.events[0].0, &script.events[0].1);
         assert!(term.screen().starts_with("░░░"), "{}", term.screen());
-        term.tell(&script);
+        term.replay(&script);
         term.live.tick(script.now());
         let screen = term.screen();
         assert_eq!(screen.matches("deployment/payments").count(), 1, "{screen}");
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn the_lease_holder_is_shown_before_the_run_starts() {
-        let (mut term, begun) = (Desk::new(80, 24), Timestamp::UNIX_EPOCH);
+        let (mut term, begun) = (TestTerminal::new(80, 24), Timestamp::UNIX_EPOCH);
         let after = |seconds| begun + SignedDuration::from_secs(seconds);
         term.live.event(begun, &stories::held_by("ann@laptop (pid 7)", begun));
         let held = "◷ deployment/payments is held by ann@laptop (pid 7); waiting for its lease to\n  expire";
@@ -273,8 +273,8 @@ mod tests {
     #[test]
     fn a_resized_terminal_is_redrawn() {
         let script = unfinished();
-        let mut term = Desk::new(140, 40);
-        term.tell(&script);
+        let mut term = TestTerminal::new(140, 40);
+        term.replay(&script);
         term.screen();
         for (i, (columns, rows)) in [(60, 20), (100, 10), (80, 24)].into_iter().enumerate() {
             term.resize(columns, rows);
@@ -287,9 +287,9 @@ mod tests {
 
     #[test]
     fn a_window_that_is_too_small_for_the_old_block_is_cleared() {
-        let mut term = Desk::new(80, 24);
+        let mut term = TestTerminal::new(80, 24);
         let script = unfinished();
-        term.tell(&script);
+        term.replay(&script);
         term.screen();
         // Emulate a terminal that keeps the last lines, moving the top of the block and the cursor.
         term.resize(80, 10);
@@ -303,8 +303,8 @@ mod tests {
     #[test]
     fn a_line_from_elsewhere_stays_above() {
         let script = unfinished();
-        let mut term = Desk::new(80, 24);
-        term.tell(&script);
+        let mut term = TestTerminal::new(80, 24);
+        term.replay(&script);
         term.screen();
         term.terminal.process(b"warning from elsewhere\x1b[K\r\n");
         term.live.tick(script.now());
@@ -315,8 +315,8 @@ mod tests {
 
     #[test]
     fn the_result_clears_the_view_and_restores_the_cursor() {
-        let mut term = Desk::new(80, 24);
-        term.tell(&stories::deferred());
+        let mut term = TestTerminal::new(80, 24);
+        term.replay(&stories::deferred());
         term.live.finish().unwrap();
         let left = term.screen();
         assert!(left.starts_with("Warning: 1 pod is not eligible"), "warnings must remain: {left}");
@@ -326,23 +326,23 @@ mod tests {
 
     #[test]
     fn dropping_the_view_restores_the_cursor() {
-        let mut term = Desk::new(80, 24);
-        term.tell(&unfinished());
-        term.live = Live::new(Sink::new(Box::new(Paper::default())), Box::new(|| None), false);
+        let mut term = TestTerminal::new(80, 24);
+        term.replay(&unfinished());
+        term.live = Live::new(Sink::new(Box::new(SharedBuffer::default())), Box::new(|| None), false);
         assert_eq!(term.screen().trim(), "");
         assert!(!term.terminal.screen().hide_cursor());
     }
 
     #[test]
     fn draws_are_limited_to_ten_per_second() {
-        let mut script = Story::begin(10_000, "100%");
+        let mut script = EventScript::begin(10_000, "100%");
         let pods = script.step(0);
-        let mut term = Desk::new(80, 24);
-        term.tell(&script);
+        let mut term = TestTerminal::new(80, 24);
+        term.replay(&script);
         let begun = script.now();
         for (i, pod) in pods.enumerate() {
             let event = crate::core::rollout::event::PodEvent {
-                name: Story::name(pod),
+                name: EventScript::name(pod),
                 node: None,
                 step: 0,
                 state: crate::core::rollout::event::PodState::Ready,
@@ -352,7 +352,7 @@ mod tests {
             let at = begun + SignedDuration::from_micros(100 * i64::try_from(i).unwrap());
             term.live.event(at, &Event::Pod(event));
         }
-        let draws = term.paper.text().matches(BEGIN_UPDATE).count();
+        let draws = term.output.text().matches(BEGIN_UPDATE).count();
         assert!((9..=11).contains(&draws), "{draws} draws in a second");
     }
 }

@@ -1,17 +1,17 @@
 //! The display style of each pod state: symbol, label and priority.
 
-use super::paint::Paint;
+use super::paint::TextStyle;
 use crate::core::rollout::event::PodState;
 
 /// The display priority when not every pod fits, highest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Class {
+pub enum DisplayPriority {
     Failing,
     /// Blocked by something outside the run's control.
     Waiting,
-    Moving,
+    InFlight,
     /// No longer tracked, although not at target.
-    LeftOut,
+    Excluded,
     /// Selected and not patched yet.
     Queued,
     Ok,
@@ -19,53 +19,53 @@ pub enum Class {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Look {
+pub struct StateStyle {
     pub symbol: &'static str,
-    pub paint: Paint,
-    /// One word, at most `WORD_WIDTH` columns.
-    pub word: &'static str,
-    pub class: Class,
+    pub paint: TextStyle,
+    /// One word, at most `STATE_LABEL_WIDTH` columns.
+    pub label: &'static str,
+    pub class: DisplayPriority,
 }
 
 /// The width of the longest state label.
-pub const WORD_WIDTH: usize = 11;
+pub const STATE_LABEL_WIDTH: usize = 11;
 
 pub const GOOD: &str = "✔";
 pub const BAD: &str = "✖";
-pub const MOVING: &str = "◌";
+pub const IN_FLIGHT: &str = "◌";
 pub const CLOCK: &str = "◷";
 pub const WARNING: &str = "⚠";
 const DOT: &str = "·";
 
-impl Look {
+impl StateStyle {
     /// `restoring` is set while the pod is being rolled back.
     pub fn of(state: PodState, restoring: bool) -> Self {
-        let look = |symbol, paint, word, class| Self { symbol, paint, word, class };
+        let look = |symbol, paint, label, class| Self { symbol, paint, label, class };
         match state {
             PodState::Chosen | PodState::Pending | PodState::InProgress | PodState::Applied if restoring => {
-                look(MOVING, Paint::Attention, "Restoring", Class::Moving)
+                look(IN_FLIGHT, TextStyle::Attention, "Restoring", DisplayPriority::InFlight)
             }
-            PodState::Chosen => look(DOT, Paint::Faint, "Chosen", Class::Queued),
-            PodState::Pending => look(MOVING, Paint::Moving, "Pending", Class::Moving),
-            PodState::InProgress => look(MOVING, Paint::Moving, "InProgress", Class::Moving),
-            PodState::Applied => look(MOVING, Paint::Good, "Applied", Class::Moving),
-            PodState::Deferred => look(CLOCK, Paint::Attention, "Deferred", Class::Waiting),
-            PodState::Infeasible => look(BAD, Paint::Bad, "Infeasible", Class::Failing),
-            PodState::Failed => look(BAD, Paint::Bad, "Failed", Class::Failing),
-            PodState::Diverged => look(BAD, Paint::Bad, "Diverged", Class::Failing),
-            PodState::Unhealthy => look(BAD, Paint::Bad, "Unhealthy", Class::Failing),
-            PodState::NotRestored => look(BAD, Paint::Bad, "NotRestored", Class::Failing),
-            PodState::Foreign => look(WARNING, Paint::Attention, "Foreign", Class::LeftOut),
-            PodState::Skipped => look(WARNING, Paint::Attention, "Skipped", Class::LeftOut),
-            PodState::Ready => look(GOOD, Paint::Good, "Ready", Class::Ok),
-            PodState::Restored => look(GOOD, Paint::Good, "Restored", Class::Ok),
-            PodState::Gone => look(DOT, Paint::Faint, "Gone", Class::Gone),
+            PodState::Chosen => look(DOT, TextStyle::Faint, "Chosen", DisplayPriority::Queued),
+            PodState::Pending => look(IN_FLIGHT, TextStyle::InFlight, "Pending", DisplayPriority::InFlight),
+            PodState::InProgress => look(IN_FLIGHT, TextStyle::InFlight, "InProgress", DisplayPriority::InFlight),
+            PodState::Applied => look(IN_FLIGHT, TextStyle::Good, "Applied", DisplayPriority::InFlight),
+            PodState::Deferred => look(CLOCK, TextStyle::Attention, "Deferred", DisplayPriority::Waiting),
+            PodState::Infeasible => look(BAD, TextStyle::Bad, "Infeasible", DisplayPriority::Failing),
+            PodState::Failed => look(BAD, TextStyle::Bad, "Failed", DisplayPriority::Failing),
+            PodState::Diverged => look(BAD, TextStyle::Bad, "Diverged", DisplayPriority::Failing),
+            PodState::Unhealthy => look(BAD, TextStyle::Bad, "Unhealthy", DisplayPriority::Failing),
+            PodState::NotRestored => look(BAD, TextStyle::Bad, "NotRestored", DisplayPriority::Failing),
+            PodState::Foreign => look(WARNING, TextStyle::Attention, "Foreign", DisplayPriority::Excluded),
+            PodState::Skipped => look(WARNING, TextStyle::Attention, "Skipped", DisplayPriority::Excluded),
+            PodState::Ready => look(GOOD, TextStyle::Good, "Ready", DisplayPriority::Ok),
+            PodState::Restored => look(GOOD, TextStyle::Good, "Restored", DisplayPriority::Ok),
+            PodState::Gone => look(DOT, TextStyle::Faint, "Gone", DisplayPriority::Gone),
         }
     }
 }
 
 /// The order in which state counts are listed.
-pub const READ_OUT: [PodState; 15] = [
+pub const STATE_ORDER: [PodState; 15] = [
     PodState::Ready,
     PodState::Restored,
     PodState::Applied,
@@ -85,9 +85,9 @@ pub const READ_OUT: [PodState; 15] = [
 
 /// Pod counts by state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Tally([usize; READ_OUT.len()]);
+pub struct StateCounts([usize; STATE_ORDER.len()]);
 
-impl Tally {
+impl StateCounts {
     pub fn add(&mut self, state: PodState) {
         self.0[state as usize] += 1;
     }
@@ -101,15 +101,15 @@ impl Tally {
     }
 
     /// `2 Ready, 1 InProgress`. Zero counts are omitted.
-    pub fn words(&self) -> String {
-        self.words_of(false)
+    pub fn summary(&self) -> String {
+        self.summary_for(false)
     }
 
     /// The same, merging the states that share a label during a rollback.
-    pub fn words_of(&self, restoring: bool) -> String {
+    pub fn summary_for(&self, restoring: bool) -> String {
         let mut parts = Vec::<(usize, &str)>::new();
-        for state in READ_OUT.into_iter().filter(|state| self.get(*state) > 0) {
-            let word = Look::of(state, restoring).word;
+        for state in STATE_ORDER.into_iter().filter(|state| self.get(*state) > 0) {
+            let word = StateStyle::of(state, restoring).label;
             match parts.iter_mut().find(|(_, known)| *known == word) {
                 Some((count, _)) => *count += self.get(state),
                 None => parts.push((self.get(state), word)),
@@ -119,7 +119,7 @@ impl Tally {
     }
 }
 
-impl FromIterator<PodState> for Tally {
+impl FromIterator<PodState> for StateCounts {
     fn from_iter<I: IntoIterator<Item = PodState>>(states: I) -> Self {
         let mut out = Self::default();
         states.into_iter().for_each(|state| out.add(state));
@@ -134,12 +134,12 @@ mod tests {
 
     #[test]
     fn every_state_is_counted_once_and_its_label_fits() {
-        let tally = READ_OUT.into_iter().collect::<Tally>();
-        for state in READ_OUT {
+        let tally = STATE_ORDER.into_iter().collect::<StateCounts>();
+        for state in STATE_ORDER {
             assert_eq!(tally.get(state), 1, "{state:?}");
             for restoring in [false, true] {
-                let look = Look::of(state, restoring);
-                assert!(text::width(look.word) <= WORD_WIDTH, "{}", look.word);
+                let look = StateStyle::of(state, restoring);
+                assert!(text::width(look.label) <= STATE_LABEL_WIDTH, "{}", look.label);
                 assert_eq!(text::width(look.symbol), 1, "{}", look.symbol);
             }
         }
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn counts_in_words() {
-        let tally = [PodState::Deferred, PodState::Ready, PodState::Ready].into_iter().collect::<Tally>();
-        assert_eq!(tally.words(), "2 Ready, 1 Deferred");
+        let tally = [PodState::Deferred, PodState::Ready, PodState::Ready].into_iter().collect::<StateCounts>();
+        assert_eq!(tally.summary(), "2 Ready, 1 Deferred");
     }
 }

@@ -4,35 +4,35 @@ use std::fmt::Write as _;
 
 use super::text;
 use crate::core::analysis::compare::Fails;
-use crate::core::analysis::look::{Look, Outcome, PodLook, Tally};
+use crate::core::analysis::look::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
 use crate::core::analysis::verdict::Verdict;
 
 /// Maximum pods listed individually in a log.
-const NAMED: usize = 5;
+const MAX_PODS: usize = 5;
 
 /// `Pass`, `Fail`, `Inconclusive`, `Skipped`, `Error`.
-pub const fn verdict(look: &Look) -> &'static str {
+pub const fn verdict(look: &Measurement) -> &'static str {
     match &look.outcome {
-        Outcome::Judged(Verdict::Pass) => "Pass",
-        Outcome::Judged(Verdict::Fail) => "Fail",
-        Outcome::Judged(Verdict::Inconclusive { .. }) => "Inconclusive",
-        Outcome::Judged(Verdict::Skipped) => "Skipped",
-        Outcome::Error { .. } => "Error",
+        MeasurementOutcome::Judged(Verdict::Pass) => "Pass",
+        MeasurementOutcome::Judged(Verdict::Fail) => "Fail",
+        MeasurementOutcome::Judged(Verdict::Inconclusive { .. }) => "Inconclusive",
+        MeasurementOutcome::Judged(Verdict::Skipped) => "Skipped",
+        MeasurementOutcome::Error { .. } => "Error",
     }
 }
 
 /// The reason for a verdict other than Pass or Fail.
-pub fn why(look: &Look) -> Option<String> {
+pub fn why(look: &Measurement) -> Option<String> {
     match &look.outcome {
-        Outcome::Judged(Verdict::Inconclusive { why }) => Some(why.to_string()),
-        Outcome::Judged(Verdict::Skipped) => Some("it does not apply to any of these pods".to_owned()),
-        Outcome::Judged(Verdict::Pass | Verdict::Fail) => None,
-        Outcome::Error { message, .. } => Some(text::clean(message).into_owned()),
+        MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => Some(why.to_string()),
+        MeasurementOutcome::Judged(Verdict::Skipped) => Some("it does not apply to any of these pods".to_owned()),
+        MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail) => None,
+        MeasurementOutcome::Error { message, .. } => Some(text::sanitize(message).into_owned()),
     }
 }
 
 /// `canary 0.81 (2 pods, 2 above), control 0.02 (9 pods), threshold 0.25, 1 unknown (NoSeries)`.
-pub fn values(look: &Look) -> String {
+pub fn values(look: &Measurement) -> String {
     let mut parts = Vec::new();
     if look.canary.pods > 0 {
         let above = if look.canary.failing > 0 { format!(", {} fail", look.canary.failing) } else { String::new() };
@@ -49,18 +49,18 @@ pub fn values(look: &Look) -> String {
     parts.join(", ")
 }
 
-fn mean(tally: &Tally) -> String {
+fn mean(tally: &GroupStats) -> String {
     let measured = tally.mean.map(|mean| format!("{mean:.2}"));
     measured.unwrap_or_else(|| if tally.states.contains_key("Idle") { "idle".to_owned() } else { "-".to_owned() })
 }
 
 /// `web-abc 0.81, cutoff 0.25, before 0.02`.
-pub fn pod(pod: &PodLook) -> String {
-    let mut out = format!("{} {}", text::clean(&pod.sample.name), text::clean(&pod.sample.state.to_string()));
-    if let Some(line) = pod.line {
+pub fn pod(pod: &PodMeasurement) -> String {
+    let mut out = format!("{} {}", text::sanitize(&pod.sample.name), text::sanitize(&pod.sample.state.to_string()));
+    if let Some(line) = pod.cutoff {
         let _ = write!(out, ", cutoff {line:.2}");
     }
-    if let Some(past) = pod.past {
+    if let Some(past) = pod.baseline {
         let _ = write!(out, ", before {past:.2}");
     }
     if pod.capped {
@@ -70,15 +70,15 @@ pub fn pod(pod: &PodLook) -> String {
 }
 
 /// The log lines for a measurement.
-pub fn sentences(look: &Look) -> Vec<String> {
+pub fn log_lines(look: &Measurement) -> Vec<String> {
     let why = why(look).map_or(String::new(), |why| format!(": {why}"));
-    let evaluator = text::clean(&look.evaluator);
+    let evaluator = text::sanitize(&look.evaluator);
     let mut out = vec![match &look.outcome {
-        Outcome::Error { .. } => format!("{evaluator} Error{why}"),
-        Outcome::Judged(_) => format!("{evaluator} {}{why}; {}", verdict(look), values(look)),
+        MeasurementOutcome::Error { .. } => format!("{evaluator} Error{why}"),
+        MeasurementOutcome::Judged(_) => format!("{evaluator} {}{why}; {}", verdict(look), values(look)),
     }];
     // Include undecided pods, with the cutoff that each must stay below.
-    out.extend(look.pods.iter().filter(|pod| pod.fails != Fails::No).take(NAMED).map(pod));
-    out.extend(look.remarks.iter().map(|remark| text::clean(remark).into_owned()));
+    out.extend(look.pods.iter().filter(|pod| pod.fails != Fails::No).take(MAX_PODS).map(pod));
+    out.extend(look.remarks.iter().map(|remark| text::sanitize(remark).into_owned()));
     out
 }

@@ -102,13 +102,13 @@ pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
         Progress::Json => Box::new(Json::new(stderr)),
         Progress::Quiet => return output,
     };
-    Box::new(Both(progress, output))
+    Box::new(TeeReporter(progress, output))
 }
 
 /// Forwards to two reporters, in order.
-struct Both<E>(Box<dyn Reporter<E>>, Box<dyn Reporter<E>>);
+struct TeeReporter<E>(Box<dyn Reporter<E>>, Box<dyn Reporter<E>>);
 
-impl<E> Reporter<E> for Both<E> {
+impl<E> Reporter<E> for TeeReporter<E> {
     fn event(&mut self, at: Timestamp, event: &E) {
         self.0.event(at, event);
         self.1.event(at, event);
@@ -129,7 +129,7 @@ impl<E> Reporter<E> for Both<E> {
 mod tests {
     use rstest::rstest;
 
-    use super::stories::{self, Paper, Story};
+    use super::stories::{self, EventScript, SharedBuffer};
     use super::*;
 
     #[rstest]
@@ -137,18 +137,18 @@ mod tests {
     #[case("deferred", &stories::deferred())]
     #[case("rolled_back", &stories::rolled_back())]
     #[case("many", &stories::many(500))]
-    fn plain(#[case] name: &str, #[case] script: &Story) {
-        let buffer = Paper::default();
-        stories::tell(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
+    fn plain(#[case] name: &str, #[case] script: &EventScript) {
+        let buffer = SharedBuffer::default();
+        stories::replay_events(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
         insta::assert_snapshot!(format!("plain_{name}"), buffer.text());
     }
 
     #[rstest]
     #[case("deferred", &stories::deferred())]
     #[case("rolled_back", &stories::rolled_back())]
-    fn json(#[case] name: &str, #[case] script: &Story) {
-        let buffer = Paper::default();
-        stories::tell(script, &mut Json::new(Sink::new(Box::new(buffer.clone()))));
+    fn json(#[case] name: &str, #[case] script: &EventScript) {
+        let buffer = SharedBuffer::default();
+        stories::replay_events(script, &mut Json::new(Sink::new(Box::new(buffer.clone()))));
         for line in buffer.text().lines() {
             let value: serde_json::Value = serde_json::from_str(line).unwrap();
             assert!(value["at"].is_string() && value["kind"].is_string(), "{line}");
@@ -160,9 +160,9 @@ mod tests {
     #[case("healthy", &stories::healthy())]
     #[case("deferred", &stories::deferred())]
     #[case("rolled_back", &stories::rolled_back())]
-    fn summary(#[case] name: &str, #[case] script: &Story) {
-        let buffer = Paper::default();
-        stories::tell(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+    fn summary(#[case] name: &str, #[case] script: &EventScript) {
+        let buffer = SharedBuffer::default();
+        stories::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
         insta::assert_snapshot!(format!("summary_{name}"), buffer.text());
     }
 
@@ -172,10 +172,10 @@ mod tests {
     #[case::interrupted("interrupted", &stories::deferred())]
     #[case::failed("failed", &stories::rolled_back())]
     #[case::many("many", &stories::many_ended(500))]
-    fn last_words(#[case] name: &str, #[case] script: &Story, #[values(80, 140)] columns: usize) {
-        let buffer = Paper::default();
-        stories::tell(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
-        let text = text::fold_lines(&buffer.text(), columns);
+    fn last_words(#[case] name: &str, #[case] script: &EventScript, #[values(80, 140)] columns: usize) {
+        let buffer = SharedBuffer::default();
+        stories::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        let text = text::wrap_hanging_lines(&buffer.text(), columns);
         let wide = text.lines().filter(|line| text::width(line) > columns && !line.contains("  kubectl "));
         assert_eq!(wide.collect::<Vec<_>>(), [""; 0]);
         insta::assert_snapshot!(format!("last_words_{name}_{columns}"), text);
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn plain_lines_show_the_lease_holder_and_the_time_left() {
-        let (buffer, begun) = (Paper::default(), Timestamp::UNIX_EPOCH);
+        let (buffer, begun) = (SharedBuffer::default(), Timestamp::UNIX_EPOCH);
         let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
         plain.tick(begun);
         plain.event(begun, &stories::held_by("ann@laptop (pid 7)", begun));
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn results_go_to_stdout_and_progress_to_stderr() {
-        let (stdout, stderr) = (Paper::default(), Paper::default());
+        let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
         let mode =
             Mode { progress: Progress::Plain, output: OutputFlag::Text, color_stdout: false, color_stderr: false };
         let streams = Streams {
@@ -209,7 +209,7 @@ mod tests {
             size: Box::new(|| None),
             watching: false,
         };
-        stories::tell(&stories::healthy(), &mut *reporter(mode, streams));
+        stories::replay_events(&stories::healthy(), &mut *reporter(mode, streams));
         assert!(
             stdout.text().starts_with("✔ 11 pods now have 250m CPU and a memory limit of 256Mi\n"),
             "{}",
@@ -217,7 +217,7 @@ mod tests {
         );
         assert!(stderr.text().lines().all(|line| line.starts_with("2026-03-01T10:0")), "{}", stderr.text());
 
-        let (stdout, stderr) = (Paper::default(), Paper::default());
+        let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
         let mode = Mode { progress: Progress::Quiet, output: OutputFlag::Json, ..mode };
         let streams = Streams {
             stdout: Box::new(stdout.clone()),
@@ -225,7 +225,7 @@ mod tests {
             size: Box::new(|| None),
             watching: false,
         };
-        stories::tell(&stories::healthy(), &mut *reporter(mode, streams));
+        stories::replay_events(&stories::healthy(), &mut *reporter(mode, streams));
         let last: serde_json::Value = serde_json::from_str(stdout.text().lines().last().unwrap()).unwrap();
         assert_eq!((&last["kind"], &last["outcome"]), (&"Result".into(), &"ValidatedWithoutPersistence".into()));
         assert_eq!(stderr.text(), "");

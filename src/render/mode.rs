@@ -5,7 +5,7 @@
 /// Facts about the terminal and the environment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, each named at the call site")]
-pub struct Surroundings<'a> {
+pub struct TerminalEnv<'a> {
     pub stdout_is_tty: bool,
     pub stderr_is_tty: bool,
     /// `CI` is set and not `false` or empty. Some CI systems emulate a terminal.
@@ -90,7 +90,7 @@ pub struct Mode {
 }
 
 /// Resolves the mode. Explicit flags override detection.
-pub fn resolve(around: Surroundings<'_>, progress: ProgressFlag, output: OutputFlag, color: ColorFlag) -> Mode {
+pub fn resolve(around: TerminalEnv<'_>, progress: ProgressFlag, output: OutputFlag, color: ColorFlag) -> Mode {
     let capable = match around.term {
         Some("dumb" | "") => false,
         Some(_) => true,
@@ -125,8 +125,8 @@ mod tests {
     use super::*;
 
     /// Letters: `o` stdout and `e` stderr are terminals, `c` CI, `n` `NO_COLOR`, `v` logs, `w` Windows.
-    fn around<'a>(letters: &str, term: &'a str) -> Surroundings<'a> {
-        Surroundings {
+    fn around<'a>(letters: &str, term: &'a str) -> TerminalEnv<'a> {
+        TerminalEnv {
             stdout_is_tty: letters.contains('o'),
             stderr_is_tty: letters.contains('e'),
             is_ci: letters.contains('c'),

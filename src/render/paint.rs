@@ -12,7 +12,7 @@ use super::text;
 
 /// The semantic style of a span.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Paint {
+pub enum TextStyle {
     Plain,
     Strong,
     /// De-emphasized.
@@ -21,10 +21,10 @@ pub enum Paint {
     Bad,
     /// A wait or a warning.
     Attention,
-    Moving,
+    InFlight,
 }
 
-impl Paint {
+impl TextStyle {
     fn style(self) -> Style {
         let color = |color: AnsiColor| Style::new().fg_color(Some(color.into()));
         match self {
@@ -34,7 +34,7 @@ impl Paint {
             Self::Good => color(AnsiColor::Green),
             Self::Bad => color(AnsiColor::Red),
             Self::Attention => color(AnsiColor::Yellow),
-            Self::Moving => color(AnsiColor::Cyan),
+            Self::InFlight => color(AnsiColor::Cyan),
         }
     }
 }
@@ -42,7 +42,7 @@ impl Paint {
 /// One line. Input must already be sanitized (`text::clean`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Line {
-    pieces: Vec<(Paint, Cow<'static, str>)>,
+    spans: Vec<(TextStyle, Cow<'static, str>)>,
 }
 
 impl Line {
@@ -51,37 +51,37 @@ impl Line {
     }
 
     #[must_use]
-    pub fn with(mut self, paint: Paint, text: impl Into<Cow<'static, str>>) -> Self {
+    pub fn with(mut self, paint: TextStyle, text: impl Into<Cow<'static, str>>) -> Self {
         self.add(paint, text);
         self
     }
 
-    pub fn add(&mut self, paint: Paint, text: impl Into<Cow<'static, str>>) {
+    pub fn add(&mut self, paint: TextStyle, text: impl Into<Cow<'static, str>>) {
         let text = text.into();
         if !text.is_empty() {
-            self.pieces.push((paint, text));
+            self.spans.push((paint, text));
         }
     }
 
     pub fn append(&mut self, other: Self) {
-        self.pieces.extend(other.pieces);
+        self.spans.extend(other.spans);
     }
 
     pub fn width(&self) -> usize {
-        self.pieces.iter().map(|(_, text)| text::width(text)).sum()
+        self.spans.iter().map(|(_, text)| text::width(text)).sum()
     }
 
     /// Renders the line in at most `columns` columns, without trailing spaces.
-    pub fn show(&self, columns: usize, colored: bool) -> String {
+    pub fn render(&self, columns: usize, colored: bool) -> String {
         let mut left = columns;
         let cut = self.width() > columns;
-        let mut kept: Vec<(Paint, Cow<'_, str>)> = Vec::with_capacity(self.pieces.len());
-        for (paint, piece) in &self.pieces {
+        let mut kept: Vec<(TextStyle, Cow<'_, str>)> = Vec::with_capacity(self.spans.len());
+        for (paint, piece) in &self.spans {
             let wide = text::width(piece);
             if cut && wide >= left {
                 // Force an overflow, so that the last span always ends in an ellipsis.
                 let marked = if wide > left { Cow::Borrowed(piece.as_ref()) } else { Cow::Owned(format!("{piece} ")) };
-                kept.push((*paint, text::fit(&marked, left).into_owned().into()));
+                kept.push((*paint, text::truncate(&marked, left).into_owned().into()));
                 break;
             }
             left -= wide;
@@ -124,15 +124,15 @@ mod tests {
     #[case(1, "…")]
     #[case(0, "")]
     fn a_line_is_cut_with_an_ellipsis(#[case] columns: usize, #[case] want: &str) {
-        let line = Line::new().with(Paint::Plain, "abc").with(Paint::Plain, " def");
-        assert_eq!(line.show(columns, false), want);
+        let line = Line::new().with(TextStyle::Plain, "abc").with(TextStyle::Plain, " def");
+        assert_eq!(line.render(columns, false), want);
     }
 
     #[test]
     fn only_visible_spans_are_colored() {
-        let line = Line::new().with(Paint::Plain, "a ").with(Paint::Bad, "bad").with(Paint::Plain, "   ");
-        assert_eq!(line.show(80, true), "a \x1b[31mbad\x1b[0m");
-        assert_eq!(line.show(80, false), "a bad");
+        let line = Line::new().with(TextStyle::Plain, "a ").with(TextStyle::Bad, "bad").with(TextStyle::Plain, "   ");
+        assert_eq!(line.render(80, true), "a \x1b[31mbad\x1b[0m");
+        assert_eq!(line.render(80, false), "a bad");
     }
 
     proptest! {
@@ -140,9 +140,9 @@ mod tests {
         fn never_wider_than_the_terminal(pieces in proptest::collection::vec("[a-z日 ]{0,12}", 0..8), columns in 0usize..60) {
             let mut line = Line::new();
             for piece in pieces {
-                line.add(Paint::Plain, piece);
+                line.add(TextStyle::Plain, piece);
             }
-            prop_assert!(text::width(&line.show(columns, false)) <= columns);
+            prop_assert!(text::width(&line.render(columns, false)) <= columns);
         }
     }
 }

@@ -4,24 +4,24 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::page::Page;
-use super::table::{Column, Cut, Table};
+use super::table::{Column, Table, TruncateAt};
 use super::{text, wording};
 use crate::core::journal::{Record, Stage, Validated};
-use crate::core::persist::{Form, Installed, Role, Template};
+use crate::core::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateResources};
 use crate::core::resources::ContainerResources;
-use crate::core::status::ending_word;
+use crate::core::status::outcome_name;
 use crate::core::workload::WorkloadRef;
 
 /// An installed policy and its role.
-pub struct Policy {
-    pub installed: Installed,
-    pub role: Role,
+pub struct PolicyWithRole {
+    pub installed: InstalledPolicy,
+    pub role: PolicyRole,
 }
 
-impl Policy {
+impl PolicyWithRole {
     /// The policies of one workload.
-    pub fn explain(installed: Vec<Installed>, template: Option<&Template>) -> Vec<Self> {
-        let roles = Role::of_all(&installed, template);
+    pub fn explain(installed: Vec<InstalledPolicy>, template: Option<&TemplateResources>) -> Vec<Self> {
+        let roles = PolicyRole::of_all(&installed, template);
         installed.into_iter().zip(roles).map(|(installed, role)| Self { installed, role }).collect()
     }
 }
@@ -30,43 +30,43 @@ impl Policy {
 pub struct PersistView<'a> {
     pub workload: &'a WorkloadRef,
     pub record: &'a Record,
-    pub template: &'a Template,
-    pub policies: Vec<Policy>,
+    pub template: &'a TemplateResources,
+    pub policies: Vec<PolicyWithRole>,
     /// Why the policies could not be read.
-    pub unseen: Option<String>,
+    pub read_error: Option<String>,
     /// The revision that a dry-run update wrote into the template; `None` if there was none or the dry run failed.
-    pub next: Option<String>,
+    pub pending_revision: Option<String>,
     pub now: Timestamp,
 }
 
 /// The detail page, wrapped to `columns`.
 pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
     let mut page = Page::new(columns);
-    page.field("namespace", &text::clean(&view.workload.namespace));
-    page.field("workload", &text::clean(&view.workload.to_string()));
+    page.field("namespace", &text::sanitize(&view.workload.namespace));
+    page.field("workload", &text::sanitize(&view.workload.to_string()));
     page.field("state", &state(view));
     if let Some(Validated { started, .. }) = view.record.validated() {
         let has = if view.template.has(&started.target) { "has" } else { "does not have" };
         page.field("template", &format!("{has} {}", wording::values(&started.target)));
     }
-    if let Some(next) = &view.next {
-        page.field("proof", &format!("a dry-run update wrote revision {} into the template", text::clean(next)));
+    if let Some(next) = &view.pending_revision {
+        page.field("proof", &format!("a dry-run update wrote revision {} into the template", text::sanitize(next)));
     }
-    for Policy { installed, role } in &view.policies {
+    for PolicyWithRole { installed, role } in &view.policies {
         let age = installed.created_at.map_or_else(String::new, |at| format!(", {} ago", text::age_at(at, view.now)));
-        let (name, by) = (text::clean(&installed.name), text::clean(&installed.by));
-        let (what, revision) = (form(installed.form), text::clean(&installed.revision));
+        let (name, by) = (text::sanitize(&installed.name), text::sanitize(&installed.by));
+        let (what, revision) = (form(installed.form), text::sanitize(&installed.revision));
         page.gap();
         page.field("policy", &format!("{name} ({what}), revision {revision}, by {by}{age}"));
-        page.field("", role.sentence());
+        page.field("", role.description());
     }
-    if let Some(reason) = &view.unseen {
-        page.field("policies", &format!("unknown: {}", text::clean(reason)));
+    if let Some(reason) = &view.read_error {
+        page.field("policies", &format!("unknown: {}", text::sanitize(reason)));
     } else if view.policies.is_empty() {
         page.field("policies", "none");
     }
     page.gap();
-    let workload = text::clean(&format!("{} -n {}", view.workload, view.workload.namespace)).into_owned();
+    let workload = text::sanitize(&format!("{} -n {}", view.workload, view.workload.namespace)).into_owned();
     if !view.policies.is_empty() {
         page.field("next", &format!("kubectl kapr persist clear {workload}"));
     }
@@ -74,7 +74,7 @@ pub fn detail(view: &PersistView<'_>, columns: usize) -> String {
 }
 
 fn state(view: &PersistView<'_>) -> String {
-    if let Some(known) = &view.record.folded.persistence {
+    if let Some(known) = &view.record.compacted.persistence {
         let (revision, run) = (&known.revision, known.run);
         if let Some(at) = known.persisted {
             let age = text::age_at(at, view.now);
@@ -84,16 +84,16 @@ fn state(view: &PersistView<'_>) -> String {
         return format!("ValidatedAwaitingPersistence for {age}: revision {revision} of run {run}");
     }
     match view.record.run.as_ref().map(|run| &run.stage) {
-        Some(Stage::Ended { ending, .. }) => ending_word(ending).to_owned(),
+        Some(Stage::Ended { outcome, .. }) => outcome_name(outcome).to_owned(),
         _ => "nothing was persisted".to_owned(),
     }
 }
 
-const fn form(form: Form) -> &'static str {
+const fn form(form: PolicyType) -> &'static str {
     match form {
-        Form::Template => "template",
-        Form::Pods => "pods",
-        Form::Warning => "warning",
+        PolicyType::Template => "template",
+        PolicyType::Pods => "pods",
+        PolicyType::Warning => "warning",
     }
 }
 
@@ -111,32 +111,32 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// A row for each policy.
-pub fn list(policies: &[Policy], wide: bool, columns: usize, now: Timestamp) -> String {
+pub fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timestamp) -> String {
     let mut table = Table::new(COLUMNS, wide);
-    for Policy { installed, role } in policies {
+    for PolicyWithRole { installed, role } in policies {
         table.row([
             installed.workload.namespace.clone(),
             installed.workload.to_string(),
             form(installed.form).to_owned(),
             installed.revision.clone(),
-            role.word().to_owned(),
+            role.name().to_owned(),
             if role.is_inert() { "yes" } else { "no" }.to_owned(),
             installed.by.clone(),
             installed.created_at.map_or_else(|| "-".to_owned(), |at| text::age_at(at, now)),
             installed.name.clone(),
-            role.sentence().to_owned(),
+            role.description().to_owned(),
         ]);
     }
-    table.fit(if wide { usize::MAX } else { columns }, &[(6, Cut::End), (1, Cut::Middle)]);
+    table.fit(if wide { usize::MAX } else { columns }, &[(6, TruncateAt::End), (1, TruncateAt::Middle)]);
     table.to_string()
 }
 
-pub fn list_json(policies: &[Policy]) -> Value {
+pub fn list_json(policies: &[PolicyWithRole]) -> Value {
     json!({"kind": "PersistList", "items": policies.iter().map(policy_json).collect::<Vec<_>>()})
 }
 
-fn policy_json(policy: &Policy) -> Value {
-    let Policy { installed, role } = policy;
+fn policy_json(policy: &PolicyWithRole) -> Value {
+    let PolicyWithRole { installed, role } = policy;
     json!({
         "name": installed.name,
         "kind": installed.form.kind(),
@@ -147,9 +147,9 @@ fn policy_json(policy: &Policy) -> Value {
         "by": installed.by,
         "createdAt": installed.created_at,
         "bound": installed.bound,
-        "role": role.word(),
+        "role": role.name(),
         "inert": role.is_inert(),
-        "explanation": role.sentence(),
+        "explanation": role.description(),
     })
 }
 
@@ -159,15 +159,15 @@ pub fn json(view: &PersistView<'_>) -> Value {
     json!({
         "kind": "Persist",
         "workload": view.workload,
-        "state": view.record.folded.persistence.as_ref().map(|known| {
-            if known.is_waiting() { "ValidatedAwaitingPersistence" } else { "Persisted" }
+        "state": view.record.compacted.persistence.as_ref().map(|known| {
+            if known.is_pending() { "ValidatedAwaitingPersistence" } else { "Persisted" }
         }),
-        "persistence": view.record.folded.persistence,
+        "persistence": view.record.compacted.persistence,
         "target": target,
         "templateHasValues": target.map(has),
         "templateRevision": view.template.revision,
-        "nextChangeBrings": view.next,
+        "nextChangeBrings": view.pending_revision,
         "policies": view.policies.iter().map(policy_json).collect::<Vec<_>>(),
-        "policiesUnknown": view.unseen,
+        "policiesUnknown": view.read_error,
     })
 }

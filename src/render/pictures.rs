@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::stories::Story;
-use crate::core::journal::{Append, Entry, Folded, Generations, Record, RunStarted, SCHEMA, TakenPod};
+use super::stories::EventScript;
+use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
 use crate::core::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::policy::Policy;
 use crate::core::resources::{ContainerResources, Resources};
 use crate::core::revision::Revision;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::observation::{Observation, WorkloadSighting};
-use crate::core::rollout::outcome::Ending;
-use crate::core::status::{Operator, Status, status};
+use crate::core::rollout::observation::{Observation, ObservedWorkload};
+use crate::core::rollout::outcome::RunOutcome;
+use crate::core::status::{LeaseHolder, Status, status};
 use crate::core::testing;
 use crate::core::time::after;
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
-pub const NO_ROOM: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
+pub const DEFERRED_MESSAGE: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
 
 /// Targets that change one value or two.
 pub const ONE: &[(&str, &str)] = &[("app", "requests.cpu=25m")];
@@ -40,17 +40,17 @@ pub fn workload() -> WorkloadView {
         terminating: false,
         replicas: 11,
         template: testing::containers(&[("app", "requests.cpu=20m,requests.memory=64Mi,limits.memory=64Mi")]),
-        own: Resources::default(),
+        pod_level: Resources::default(),
         template_hash: Some("abc".into()),
         pod_owners: BTreeSet::from(["rs-uid".to_owned()]),
         selector: String::new(),
-        carries: None,
+        revision_annotation: None,
         pod_labels: BTreeMap::new(),
-        rivals: Vec::new(),
-        relatives: Vec::new(),
+        conflicting_controllers: Vec::new(),
+        related: Vec::new(),
         stale_hash: None,
         is_paused: false,
-        delivery: None,
+        managed_by: None,
     }
 }
 
@@ -58,7 +58,7 @@ pub fn workload() -> WorkloadView {
 pub fn pods(count: usize) -> Vec<PodView> {
     let one = |n: usize| {
         let mut pod = testing::pod(&[("app", "requests.cpu=20m,requests.memory=64Mi,limits.memory=64Mi")]);
-        (pod.name, pod.uid) = (Story::name(n), PodUid::new(&format!("uid-{n:04}")));
+        (pod.name, pod.uid) = (EventScript::name(n), PodUid::new(&format!("uid-{n:04}")));
         pod.node = Some(format!("worker-{}", n % 7).into());
         pod.created_at = Some(at(0));
         pod
@@ -81,16 +81,16 @@ pub fn revision(digit: char) -> Revision {
 }
 
 /// Builds a record on a simulated clock.
-pub struct Scribe {
+pub struct RecordBuilder {
     pub record: Record,
     pub now: u64,
     /// Everything that was written.
     pub written: Vec<Append>,
 }
 
-impl Scribe {
+impl RecordBuilder {
     pub fn new() -> Self {
-        Self { record: Record::fold(Folded::default(), []).unwrap(), now: 0, written: Vec::new() }
+        Self { record: Record::replay(CompactedHistory::default(), []).unwrap(), now: 0, written: Vec::new() }
     }
 
     pub fn write(&mut self, entries: Vec<Entry>) {
@@ -103,7 +103,7 @@ impl Scribe {
         self.record = std::mem::take(&mut self.record).append(append).unwrap();
     }
 
-    pub fn pass(&mut self, seconds: u64) {
+    pub fn advance(&mut self, seconds: u64) {
         self.now += seconds;
     }
 
@@ -120,49 +120,49 @@ impl Scribe {
             supersedes: None,
             metrics: None,
             history: Vec::new(),
-            whole_pods: false,
-            program: "0.1.0".into(),
+            has_pod_level_resources: false,
+            version: "0.1.0".into(),
         }))]);
     }
 
-    pub fn take(&mut self, step: usize, pods: &[PodView]) {
+    pub fn select(&mut self, step: usize, pods: &[PodView]) {
         let names = self.record.run.as_ref().unwrap().started.target.clone();
-        let blocks = vec![pods[0].desired_of(names.keys())];
-        let taken = pods.iter().map(|pod| TakenPod {
+        let baselines = vec![pods[0].desired_of(names.keys())];
+        let taken = pods.iter().map(|pod| SelectedPod {
             uid: pod.uid.clone(),
             name: pod.name.clone(),
             baseline: 0,
             restarts: BTreeMap::new(),
         });
         let pods = taken.collect::<Vec<_>>();
-        self.write(vec![Entry::Taken { step, wanted: pods.len(), blocks, pods }]);
+        self.write(vec![Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }]);
     }
 
     /// A successful step.
     pub fn step(&mut self, step: usize, pods: &[PodView], at_target: usize) {
-        self.take(step, pods);
-        self.pass(12);
+        self.select(step, pods);
+        self.advance(12);
         self.write(vec![Entry::AtTarget { step, pods: at_target, generations: Generations::default() }]);
-        self.pass(60);
+        self.advance(60);
         self.write(vec![Entry::Passed { step }]);
     }
 
-    pub fn end(&mut self, ending: Ending, not_restored: &[&str]) {
+    pub fn end(&mut self, ending: RunOutcome, not_restored: &[&str]) {
         let not_restored = not_restored.iter().map(|name| (*name).into()).collect();
         self.write(vec![Entry::Ended { ending, not_restored, preempted: Vec::new() }]);
     }
 }
 
 /// A failed run, followed by a run whose second step waits for a Deferred pod.
-pub fn deferred(count: usize, target: &[(&str, &str)]) -> (Scribe, Vec<PodView>) {
-    let (mut builder, mut pods) = (Scribe::new(), pods(count));
+pub fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder, Vec<PodView>) {
+    let (mut builder, mut pods) = (RecordBuilder::new(), pods(count));
     failed(&mut builder, &pods[..2]);
-    builder.pass(600);
+    builder.advance(600);
     let (first, second) = (count.div_ceil(10), count.div_ceil(4));
     builder.start('3', target, count, Some("the nightly numbers"));
     builder.step(0, &pods[..first], first);
-    builder.pass(1);
-    builder.take(1, &pods[first..second]);
+    builder.advance(1);
+    builder.select(1, &pods[first..second]);
     for pod in &mut pods[..second] {
         bring_to_target(pod, target);
     }
@@ -170,40 +170,40 @@ pub fn deferred(count: usize, target: &[(&str, &str)]) -> (Scribe, Vec<PodView>)
     last.containers.get_mut("app").unwrap().actual = Some(testing::block("requests.cpu=20m,limits.memory=64Mi"));
     last.resize_pending = Some(ResizeCondition {
         reason: "Deferred".into(),
-        message: NO_ROOM.into(),
+        message: DEFERRED_MESSAGE.into(),
         observed_generation: Some(1),
         since: Some(at(builder.now + 2)),
     });
-    builder.pass(95);
+    builder.advance(95);
     (builder, pods)
 }
 
 /// A run that failed, with its denial.
-pub fn failed(builder: &mut Scribe, pods: &[PodView]) {
+pub fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
     builder.start('b', TWO, 11, None);
-    builder.take(0, pods);
-    builder.pass(3);
+    builder.select(0, pods);
+    builder.advance(3);
     let cause = Cause::Infeasible {
         pod: pods[0].name.clone(),
         message: "Node didn't have enough capacity: cpu, requested: 200000, capacity: 2000".into(),
     };
-    builder.write(vec![Entry::RollbackStarted { cause: cause.clone(), keeps: false }]);
-    builder.pass(4);
+    builder.write(vec![Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
+    builder.advance(4);
     let denied = Entry::Denied { revision: revision('b'), cause: cause.clone() };
     builder.write(vec![
         denied,
-        Entry::Ended { ending: Ending::RolledBack { cause }, not_restored: Vec::new(), preempted: Vec::new() },
+        Entry::Ended { ending: RunOutcome::RolledBack { cause }, not_restored: Vec::new(), preempted: Vec::new() },
     ]);
 }
 
-pub fn held() -> Operator {
+pub fn held() -> LeaseHolder {
     let identity = "ana@laptop:4711:0123".to_owned();
-    Operator::Held { identity, since: Some(at(600)), renewed: None, silent: None }
+    LeaseHolder::Held { identity, since: Some(at(600)), renewed: None, expired_age: None }
 }
 
-pub fn picture(record: Record, pods: Vec<PodView>, operator: Operator, now: Timestamp) -> Status {
+pub fn build_status(record: Record, pods: Vec<PodView>, operator: LeaseHolder, now: Timestamp) -> Status {
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
-    let workload = WorkloadSighting::Present(Box::new(workload()));
+    let workload = ObservedWorkload::Present(Box::new(workload()));
     let observation = Observation::new(now, &pods, &workload);
     status(reference(), record.into(), operator, 37, &observation, &BTreeMap::new())
 }

@@ -10,7 +10,7 @@ use std::io;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Reporter;
-use super::scene::Scene;
+use super::scene::RunViewModel;
 use super::sink::Sink;
 use super::{look_line, text, wording};
 use crate::core::rollout::event::{Event, Level, PodEvent, PodState, Started};
@@ -20,47 +20,47 @@ use crate::core::share::Share;
 
 pub struct Plain {
     to: Sink,
-    scene: Scene,
+    view: RunViewModel,
     /// The latest state of the pods that changed since the last pod line.
     batch: BTreeMap<Box<str>, PodEvent>,
     /// When the oldest of those changes arrived.
     batch_since: Option<Timestamp>,
     /// The kind of the last reported wait, while it lasts.
-    told_wait: Option<std::mem::Discriminant<WaitReason>>,
+    reported_wait: Option<std::mem::Discriminant<WaitReason>>,
     last_heartbeat: Option<Timestamp>,
     /// The steps, and how many pods were eligible when the run began.
     steps: Option<(Vec<Share>, usize)>,
 }
 
 /// The batching interval, and the minimum duration of a reported wait.
-const GATHER: SignedDuration = SignedDuration::from_secs(1);
+const BATCH_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
 const HEARTBEAT: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum pod names per line.
-const NAMED: usize = 5;
+const MAX_NAMES: usize = 5;
 
 impl Plain {
     pub fn new(to: Sink) -> Self {
         Self {
             to,
-            scene: Scene::default(),
+            view: RunViewModel::default(),
             batch: BTreeMap::new(),
             batch_since: None,
-            told_wait: None,
+            reported_wait: None,
             last_heartbeat: None,
             steps: None,
         }
     }
 
-    /// `sentence` must be sanitized.
-    fn line(&mut self, at: Timestamp, word: &str, sentence: &str) {
-        let line = text::log_line(at, word, sentence);
-        self.to.put(&line);
+    /// `message` must be sanitized.
+    fn line(&mut self, at: Timestamp, word: &str, message: &str) {
+        let line = text::log_line(at, word, message);
+        self.to.write(&line);
     }
 
     fn started(&mut self, at: Timestamp, started: &Started) {
         self.steps = Some((started.steps.clone(), started.eligible));
         let context = started.context.as_deref().map_or(String::new(), |context| format!(", context {context}"));
-        let mut sentence = format!(
+        let mut message = format!(
             "{} in namespace {}{context}: {} by {}, {}, steps {}",
             started.workload,
             started.workload.namespace,
@@ -69,22 +69,22 @@ impl Plain {
             text::plural(started.eligible, "eligible pod"),
             started.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
         );
-        if started.resumed && !started.undoes {
-            sentence.push_str("; resumed");
+        if started.resumed && !started.is_rollback {
+            message.push_str("; resumed");
         }
         if let Some(run) = started.supersedes {
-            let _ = write!(sentence, "; supersedes run {run}");
+            let _ = write!(message, "; supersedes run {run}");
         }
-        self.line(at, "run", &text::clean(&sentence));
+        self.line(at, "run", &text::sanitize(&message));
         for change in wording::changes_of(started, "->") {
             self.line(at, "change", &change);
         }
-        for refusal in wording::refusals(&started.refused) {
+        for refusal in wording::ineligible_lines(&started.ineligible) {
             self.line(at, "warning", &refusal);
         }
     }
 
-    fn gather(&mut self, at: Timestamp, pod: &PodEvent) {
+    fn batch_pod(&mut self, at: Timestamp, pod: &PodEvent) {
         // The step line already lists selected pods.
         if pod.state == PodState::Chosen {
             return;
@@ -104,10 +104,12 @@ impl Plain {
         for ((state, restoring, message), pods) in groups {
             let what = wording::state_and_message(state, restoring, message);
             let who = match pods.as_slice() {
-                [PodEvent { name, node: Some(node), .. }] => format!("{} on {}", text::clean(name), text::clean(node)),
-                [PodEvent { name, node: None, .. }] => text::clean(name).into_owned(),
+                [PodEvent { name, node: Some(node), .. }] => {
+                    format!("{} on {}", text::sanitize(name), text::sanitize(node))
+                }
+                [PodEvent { name, node: None, .. }] => text::sanitize(name).into_owned(),
                 pods => {
-                    let names = text::list(pods.iter().map(|pod| &*pod.name), NAMED);
+                    let names = text::list(pods.iter().map(|pod| &*pod.name), MAX_NAMES);
                     format!("{} ({names})", text::plural(pods.len(), "pod"))
                 }
             };
@@ -116,54 +118,54 @@ impl Plain {
     }
 
     /// Flushes a batch that is a second old, and reports a wait that has lasted a second.
-    fn settle(&mut self, now: Timestamp) {
-        if self.batch_since.is_some_and(|since| now.duration_since(since) >= GATHER) {
+    fn flush_due(&mut self, now: Timestamp) {
+        if self.batch_since.is_some_and(|since| now.duration_since(since) >= BATCH_INTERVAL) {
             self.write_batch(now);
         }
-        let untold = self.scene.waiting.as_ref().filter(|waiting| {
-            self.told_wait != Some(std::mem::discriminant(&waiting.reason))
-                && now.duration_since(waiting.since) >= GATHER
+        let untold = self.view.waiting.as_ref().filter(|waiting| {
+            self.reported_wait != Some(std::mem::discriminant(&waiting.reason))
+                && now.duration_since(waiting.since) >= BATCH_INTERVAL
         });
         if let Some(waiting) = untold {
-            self.told_wait = Some(std::mem::discriminant(&waiting.reason));
-            let sentence = wait_sentence(waiting, now);
+            self.reported_wait = Some(std::mem::discriminant(&waiting.reason));
+            let message = wait_sentence(waiting, now);
             self.write_batch(now);
-            self.line(now, "wait", &sentence);
+            self.line(now, "wait", &message);
         }
     }
 
     fn heartbeat(&mut self, now: Timestamp) {
         let last = *self.last_heartbeat.get_or_insert(now);
-        if now.duration_since(last) < HEARTBEAT || self.scene.result.is_some() {
+        if now.duration_since(last) < HEARTBEAT || self.view.result.is_some() {
             return;
         }
         self.last_heartbeat = Some(now);
         self.write_batch(now);
-        let mut sentence = self.scene.step_now().map_or(String::new(), |(step, row)| {
-            let of = row.wanted.map_or(String::new(), |wanted| format!(", {} of {wanted}", self.scene.done_now(row)));
-            format!("step {}/{} ({}{of}): ", step + 1, self.scene.steps.len(), row.share)
+        let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
+            let of = row.wanted.map_or(String::new(), |wanted| format!(", {} of {wanted}", self.view.done_now(row)));
+            format!("step {}/{} ({}{of}): ", step + 1, self.view.steps.len(), row.share)
         });
-        sentence.push_str(&self.scene.counts());
-        if let Some(waiting) = &self.scene.waiting {
+        message.push_str(&self.view.counts());
+        if let Some(waiting) = &self.view.waiting {
             let waits = if wording::countdown(waiting, now).is_some() { "" } else { "waiting " };
-            let separator = if sentence.is_empty() { "" } else { "; " };
-            let _ = write!(sentence, "{separator}{waits}{}", wait_sentence(waiting, now));
+            let separator = if message.is_empty() { "" } else { "; " };
+            let _ = write!(message, "{separator}{waits}{}", wait_sentence(waiting, now));
         }
         // There may be nothing to report before the run starts.
-        if sentence.is_empty() {
+        if message.is_empty() {
             return;
         }
-        self.line(now, "status", &sentence);
+        self.line(now, "status", &message);
     }
 
-    fn tell(&mut self, at: Timestamp, event: &Event) {
-        let steps = self.scene.steps.len();
+    fn write_event(&mut self, at: Timestamp, event: &Event) {
+        let steps = self.view.steps.len();
         match event {
             Event::Started(started) => self.started(at, started),
             Event::StepStarted { step, share, wanted, eligible, pods } => {
                 let new = match pods.len() {
                     0 => "no new pod".to_owned(),
-                    _ => format!("new: {}", text::list(pods.iter().map(|name| &**name), NAMED)),
+                    _ => format!("new: {}", text::list(pods.iter().map(|name| &**name), MAX_NAMES)),
                 };
                 let sentence = format!("{}/{steps} ({share}): {wanted} of {eligible} pods; {new}", step + 1);
                 self.line(at, "step", &sentence);
@@ -173,11 +175,11 @@ impl Plain {
                 self.line(at, "step", &format!("{}/{steps}: {pods} at target and ready", step + 1));
             }
             Event::AnalysisStarted { step, evaluators } => {
-                let list = text::clean(&evaluators.join(", ")).into_owned();
+                let list = text::sanitize(&evaluators.join(", ")).into_owned();
                 self.line(at, "analysis", &format!("step {}/{steps}: {list}, once the pods have settled", step + 1));
             }
-            Event::Looked { look, .. } => {
-                for sentence in look_line::sentences(look) {
+            Event::Measured { measurement, .. } => {
+                for sentence in look_line::log_lines(measurement) {
                     self.line(at, "look", &sentence);
                 }
             }
@@ -188,7 +190,7 @@ impl Plain {
             Event::RollbackStarted { cause, pods } => {
                 let cause = cause.to_string();
                 let sentence =
-                    format!("{} back to the old values: {}", text::plural(*pods, "pod"), text::clean(&cause));
+                    format!("{} back to the old values: {}", text::plural(*pods, "pod"), text::sanitize(&cause));
                 self.line(at, "rollback", &sentence);
             }
             Event::Notice { level, message } => {
@@ -196,7 +198,7 @@ impl Plain {
                     Level::Info => "info",
                     Level::Warning => "warning",
                 };
-                self.line(at, word, &text::clean(message));
+                self.line(at, word, &text::sanitize(message));
             }
             Event::Result(result) => self.result(at, result),
             Event::Pod(_) | Event::Waiting { .. } => {}
@@ -209,7 +211,7 @@ impl Plain {
             words.push_str(&wording::beyond_steps(result, steps, *eligible));
         }
         // The rollback line already has the cause.
-        let cause = wording::cause(result).filter(|_| self.scene.undo.is_none());
+        let cause = wording::cause(result).filter(|_| self.view.rollback.is_none());
         let cause = cause.map_or(String::new(), |cause| format!("; {cause}"));
         self.line(at, "result", &format!("exit code {}: {words}{cause}", result.exit_code));
     }
@@ -227,32 +229,32 @@ fn wait_sentence(waiting: &WaitingOn, now: Timestamp) -> String {
 
 impl Reporter for Plain {
     fn event(&mut self, at: Timestamp, event: &Event) {
-        self.settle(at);
+        self.flush_due(at);
         self.heartbeat(at);
         match event {
-            Event::Pod(pod) => self.gather(at, pod),
+            Event::Pod(pod) => self.batch_pod(at, pod),
             Event::Waiting { on } => {
                 let kind = on.as_ref().map(|on| std::mem::discriminant(&on.reason));
-                if self.told_wait != kind {
-                    self.told_wait = None;
+                if self.reported_wait != kind {
+                    self.reported_wait = None;
                 }
             }
             Event::Started(_)
             | Event::StepStarted { .. }
             | Event::StepAtTarget { .. }
             | Event::AnalysisStarted { .. }
-            | Event::Looked { .. }
+            | Event::Measured { .. }
             | Event::StepPassed { .. }
             | Event::RollbackStarted { .. }
             | Event::Notice { .. }
             | Event::Result(_) => self.write_batch(at),
         }
-        self.scene.apply(at, event);
-        self.tell(at, event);
+        self.view.apply(at, event);
+        self.write_event(at, event);
     }
 
     fn tick(&mut self, now: Timestamp) {
-        self.settle(now);
+        self.flush_due(now);
         self.heartbeat(now);
     }
 

@@ -3,29 +3,34 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::before::DryRun;
+use crate::core::before::DryRunResult;
 use crate::core::pod::PodPhase;
-use crate::core::resources::Key;
-use crate::core::rollout::observation::ResizeAnswer;
+use crate::core::resources::ResourceKey;
+use crate::core::rollout::observation::ResizePatchResult;
 use crate::core::testing;
 use crate::render::pictures;
 
-fn view(count: usize, target: &[(&str, &str)], refused: &[DryRun], show: impl Fn(&PlanView<'_>) -> String) -> String {
+fn view(
+    count: usize,
+    target: &[(&str, &str)],
+    refused: &[DryRunResult],
+    show: impl Fn(&PlanView<'_>) -> String,
+) -> String {
     let mut pods = pictures::pods(count);
     pods[1].phase = PodPhase::Pending;
     pods[2].ready_since = None;
     pictures::bring_to_target(&mut pods[3], target);
     pods[4].containers.get_mut("app").unwrap().restarts_on.cpu = true;
     let mut workload = pictures::workload();
-    workload.rivals = vec![testing::scaler("payments", &[Key::RequestsCpu])];
-    let decided = testing::decided(&workload.reference, &pictures::containers(target));
-    let mut facts = testing::facts(workload, &pods, &decided);
+    workload.conflicting_controllers = vec![testing::hpa_on("payments", &[ResourceKey::RequestsCpu])];
+    let spec = testing::run_spec(&workload.reference, &pictures::containers(target));
+    let mut facts = testing::preflight_report(workload, &pods, &spec);
     let message = "node didn't have enough allocatable resources: cpu, requested: 25, allocatable: 20".to_owned();
     let pods = facts.plan.shapes().swap_remove(0).pods;
     let pod = facts.plan.pods[pods[0]].name.clone();
-    facts.answers = vec![DryRun { pod, pods, answer: ResizeAnswer::NodeCapacity { message } }];
-    facts.answers.extend(refused.iter().cloned());
-    show(&PlanView { context: Some("kind-shop"), decided: &decided, facts: &facts })
+    facts.dry_runs = vec![DryRunResult { pod, pods, response: ResizePatchResult::NodeCapacity { message } }];
+    facts.dry_runs.extend(refused.iter().cloned());
+    show(&PlanView { context: Some("kind-shop"), decided: &spec, facts: &facts })
 }
 
 const ADDS: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];
@@ -50,12 +55,12 @@ fn wide_has_every_pod_and_its_sentences() {
 
 #[test]
 fn server_rejections_are_shown_and_sanitized() {
-    let answer = ResizeAnswer::NamespaceLimit { message: "\x1b[2Jexceeded quota".into() };
-    let refused = DryRun { pod: "payments-0".into(), pods: (0..9).collect(), answer };
+    let response = ResizePatchResult::NamespaceLimit { message: "\x1b[2Jexceeded quota".into() };
+    let refused = DryRunResult { pod: "payments-0".into(), pods: (0..9).collect(), response };
     let text = view(11, pictures::ONE, std::slice::from_ref(&refused), |view| table(view, false, usize::MAX));
     assert!(text.contains("server     pod payments-0 (and 8 like it): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
     assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would refuse 9 of those to change\n"));
-    let json = view(11, pictures::ONE, &[refused], |view| json(view).line());
+    let json = view(11, pictures::ONE, &[refused], |view| json(view).to_compact_json());
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["serverRefused"][0]["code"], "resource-quota");
     assert_eq!(json["counts"]["toChange"], 8);

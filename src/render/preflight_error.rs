@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use crate::core::before::{Lack, LackOf};
+use crate::core::before::{MissingPermissions, PermissionPurpose};
 use crate::core::canary;
 use crate::core::evidence::recheck;
 use crate::core::journal::Denial;
-use crate::core::objection::Objection;
-use crate::core::refusal::Refusal;
-use crate::core::resources::{Key, set_flags};
+use crate::core::objection::PreflightError;
+use crate::core::refusal::IneligibleReason;
+use crate::core::resources::{ResourceKey, set_flags};
 use crate::core::revision::Revision;
 use crate::core::runtime;
 use crate::core::startup::preflight::TrialBlocker;
@@ -18,14 +18,14 @@ use crate::core::workload::{WorkloadKind, WorkloadRef};
 /// The maximum number of reasons or Services in one error.
 const MAX_LISTED: usize = 5;
 
-impl fmt::Display for Objection {
+impl fmt::Display for PreflightError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&message(self))
     }
 }
 
-fn message(error: &Objection) -> String {
-    use Objection as E;
+fn message(error: &PreflightError) -> String {
+    use PreflightError as E;
     match error {
         E::NamespaceNotFound(name) => format!("there is no namespace {name}"),
         E::WorkloadNotFound(WorkloadRef { kind, namespace, name }) => {
@@ -41,7 +41,7 @@ fn message(error: &Objection) -> String {
         E::Irreversible(change) => change.to_string(),
         E::DryRunRejected { pod, reason, .. } => format!("pod {pod}: {reason}"),
         E::QuotaExceeded { workload, shortage } => format!("{workload}: {shortage}"),
-        E::WouldPreempt { workload, victims } => victims.told(workload).unwrap_or_default(),
+        E::WouldPreempt { workload, victims } => victims.message(workload).unwrap_or_default(),
         E::RestartBlocked { pod, reason } => format!("pod {pod} would restart, and {reason}"),
         E::HeapExceedsLimit { workload, runtime } => heap_exceeds_limit(workload, runtime),
         E::HistoryRisk { workload, container, finding, .. } => format!("{workload}, container {container}: {finding}"),
@@ -93,8 +93,8 @@ const USE_REPLACE: &str =
     "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
 
 /// The next steps.
-pub fn hints(error: &Objection) -> Vec<String> {
-    use Objection as E;
+pub fn hints(error: &PreflightError) -> Vec<String> {
+    use PreflightError as E;
     let one = |hint: &str| vec![hint.to_owned()];
     match error {
         E::NamespaceNotFound(_) => one("name another one with -n; kubectl get namespaces lists them"),
@@ -152,26 +152,28 @@ pub fn hints(error: &Objection) -> Vec<String> {
 }
 
 /// A manifest to print verbatim after the hints.
-pub fn manifest(error: &Objection) -> Option<String> {
-    if let Objection::MissingPermissions(missing) = error { Some(missing.grant.clone()) } else { None }
+pub fn manifest(error: &PreflightError) -> Option<String> {
+    if let PreflightError::MissingPermissions(missing) = error { Some(missing.rbac_manifest.clone()) } else { None }
 }
 
-fn missing_permissions(missing: &Lack) -> String {
-    let (names, namespace) = (missing.rights.join(", "), &missing.namespace);
-    match &missing.of {
-        LackOf::Work => format!("you may not {names} in namespace {namespace:?}"),
-        LackOf::Adopt => {
+fn missing_permissions(missing: &MissingPermissions) -> String {
+    let (names, namespace) = (missing.permissions.join(", "), &missing.namespace);
+    match &missing.needed_for {
+        PermissionPurpose::Run => format!("you may not {names} in namespace {namespace:?}"),
+        PermissionPurpose::Adopt => {
             format!("changing the pod template requires missing permissions in namespace {namespace:?}: {names}")
         }
-        LackOf::Budgets { pod, message } => {
+        PermissionPurpose::Budgets { pod, message } => {
             format!("pod {pod} would restart, and its PodDisruptionBudgets cannot be read: {message}")
         }
-        LackOf::Persist { mode, .. } => format!("--persist={} requires missing permissions: {names}", mode.name()),
+        PermissionPurpose::Persist { mode, .. } => {
+            format!("--persist={} requires missing permissions: {names}", mode.name())
+        }
     }
 }
 
-fn permission_hints(missing: &Lack) -> Vec<String> {
-    let LackOf::Persist { workload, .. } = &missing.of else {
+fn permission_hints(missing: &MissingPermissions) -> Vec<String> {
+    let PermissionPurpose::Persist { workload, .. } = &missing.needed_for else {
         return vec!["an administrator can grant it with:".to_owned()];
     };
     let policy = command("persist policy", workload);
@@ -183,7 +185,7 @@ fn permission_hints(missing: &Lack) -> Vec<String> {
 
 fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) -> Vec<String> {
     let history = format!("{} --run {}", command("history", workload), denial.run);
-    if denial.cause.is_pinned() {
+    if denial.cause.is_static_policy() {
         // Retrying cannot help: only new pods can get the values.
         let advice = "such pods cannot be resized in place: put the values into the template, which replaces them";
         return vec![
@@ -195,7 +197,7 @@ fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) ->
     vec![history, format!("to try it again: kubectl kapr allow {workload} {revision} -n {}", workload.namespace)]
 }
 
-fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, Refusal)]) -> String {
+fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, IneligibleReason)]) -> String {
     let summary = match reasons.iter().map(|(_, pods, _)| pods).sum::<usize>() {
         0 => format!("{workload} has no pods: nothing to validate the recommendation on"),
         1 => format!("the one pod of {workload} is not eligible"),
@@ -205,20 +207,21 @@ fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, Refusal
     if let [only] = reasons { format!("{summary}: {}", reason(only)) } else { summary }
 }
 
-fn reason((pod, pods, reason): &(Box<str>, usize, Refusal)) -> String {
+fn reason((pod, pods, reason): &(Box<str>, usize, IneligibleReason)) -> String {
     if *pods == 1 { format!("pod {pod} {reason}") } else { format!("pod {pod} (and {} like it) {reason}", pods - 1) }
 }
 
-fn heap_exceeds_limit(workload: &WorkloadRef, runtime: &runtime::Found) -> String {
-    let (limit, size) = Key::LimitsMemory.show_both(runtime.after, runtime.heap.most.bytes().unwrap_or_default());
+fn heap_exceeds_limit(workload: &WorkloadRef, runtime: &runtime::HeapCheck) -> String {
+    let (limit, size) =
+        ResourceKey::LimitsMemory.display_pair(runtime.after, runtime.heap.max.bytes().unwrap_or_default());
     let (container, heap, setting) = (&runtime.container, runtime.heap(), runtime.setting());
     format!(
         "{workload}: container {container} would have limits.memory {limit}, but {heap} may grow to {size} ({setting})"
     )
 }
 
-fn heap_hint(runtime: &runtime::Found) -> Option<String> {
-    let limit = runtime::enough(runtime.heap.most.bytes()?);
+fn heap_hint(runtime: &runtime::HeapCheck) -> Option<String> {
+    let limit = runtime::format_safe_limit(runtime.heap.max.bytes()?);
     Some(format!("set the limit to {limit} or more, or lower the runtime's setting first, which needs a restart"))
 }
 
@@ -241,7 +244,7 @@ fn held_back(workload: &WorkloadRef) -> (&'static str, String) {
             let hint = format!("to give all pods the template: kubectl patch {workload} -n {namespace} -p '{patch}'");
             ("has a rolling update partition", hint)
         }
-        WorkloadKind::Rollout => ("is paused, or in the middle of an update", canary::look(workload)),
+        WorkloadKind::Rollout => ("is paused, or in the middle of an update", canary::get_rollout_command(workload)),
         WorkloadKind::Deployment | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
             ("is paused", format!("kubectl rollout resume {workload} -n {namespace}"))
         }
@@ -276,8 +279,11 @@ mod tests {
         let cause = Cause::Infeasible { pod: "web-0".into(), message: message.into() };
         let target = containers(&[("app", "requests.cpu=40m")]);
         let denial = Box::new(Denial { run: 1, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target });
-        let hints =
-            hints(&Objection::Denied { workload: workload("").reference, revision: run_started().revision, denial });
+        let hints = hints(&PreflightError::Denied {
+            workload: workload("").reference,
+            revision: run_started().revision,
+            denial,
+        });
         assert!(hints.last().unwrap().starts_with(expected), "{hints:?}");
     }
 
@@ -287,13 +293,13 @@ mod tests {
     #[case(TrialBlocker::Job, false)]
     #[case(TrialBlocker::ReplicaSet, false)]
     fn replace_mode_is_suggested_where_it_works(#[case] reason: TrialBlocker, #[case] suggests: bool) {
-        let error = Objection::TrialPodUnsafe { workload: workload("").reference, reason };
+        let error = PreflightError::TrialPodUnsafe { workload: workload("").reference, reason };
         assert_eq!(hints(&error)[0].contains("=replace"), suggests);
     }
 
     #[test]
     fn a_wrapped_error_keeps_its_message_and_the_order_of_hints() {
-        let error = Objection::NotAdoptable(Box::new(Objection::new("message").hint("first").hint("second")));
+        let error = PreflightError::NotAdoptable(Box::new(PreflightError::new("message").hint("first").hint("second")));
         assert_eq!(error.to_string(), "message");
         assert_eq!(hints(&error), [OMIT_ADOPT, "first", "second"]);
     }

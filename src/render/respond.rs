@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use super::json::Json;
 use super::mode::{Mode, OutputFlag, Progress};
 use super::sink::Sink;
-use super::{Both, Reporter, Streams, text};
-use crate::core::eviction::duty_event::{DutyState, Event, Tally, TurnEvent};
+use super::{Reporter, Streams, TeeReporter, text};
+use crate::core::eviction::duty_event::{Event, ResponderTaskEvent, ResponderTaskState, ResponderTotals};
 use crate::core::rollout::event::Level;
 
 /// The reporter for a mode. A responder is a long-running daemon, so it has no live view.
@@ -24,7 +24,7 @@ pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
         Progress::Quiet => None,
     };
     match (progress, output) {
-        (Some(progress), Some(output)) => Box::new(Both(progress, output)),
+        (Some(progress), Some(output)) => Box::new(TeeReporter(progress, output)),
         (Some(one), None) | (None, Some(one)) => one,
         (None, None) => Box::new(Plain { to: Sink::new(Box::new(io::sink())) }),
     }
@@ -43,13 +43,13 @@ impl Reporter<Event> for Plain {
                 let which = if selector.is_empty() { String::new() } else { format!(", pods {selector}") };
                 ("respond", format!("as {responder} in {place}{context}{which}"))
             }
-            Event::Turn(turn) => ("pod", turn_sentence(turn)),
+            Event::Turn(turn) => ("pod", task_message(turn)),
             Event::Notice { level: Level::Info, message } => ("info", message.clone()),
             Event::Notice { level: Level::Warning, message } => ("warning", message.clone()),
-            Event::Result(tally) => ("result", tally_sentence(tally)),
+            Event::Result(tally) => ("result", totals_message(tally)),
         };
-        let sentence = text::clean(&sentence);
-        self.to.put(&text::log_line(at, word, &sentence));
+        let sentence = text::sanitize(&sentence);
+        self.to.write(&text::log_line(at, word, &sentence));
     }
 
     fn finish(&mut self) -> io::Result<()> {
@@ -57,14 +57,14 @@ impl Reporter<Event> for Plain {
     }
 }
 
-fn turn_sentence(turn: &TurnEvent) -> String {
+fn task_message(turn: &ResponderTaskEvent) -> String {
     let word = match turn.state {
-        DutyState::Begun => "started",
-        DutyState::Working => "",
-        DutyState::Resting => "retrying",
-        DutyState::Done => "done",
-        DutyState::Declined => "declined",
-        DutyState::Stopped => "stopped",
+        ResponderTaskState::Started => "started",
+        ResponderTaskState::Working => "",
+        ResponderTaskState::Retrying => "retrying",
+        ResponderTaskState::Done => "done",
+        ResponderTaskState::Declined => "declined",
+        ResponderTaskState::Stopped => "stopped",
     };
     // The message may already start with this word.
     let word = if turn.message.starts_with(word) { "" } else { word };
@@ -72,11 +72,11 @@ fn turn_sentence(turn: &TurnEvent) -> String {
     format!("{}/{}: {parts}", turn.namespace, turn.target.name)
 }
 
-fn tally_sentence(tally: &Tally) -> String {
-    let Tally { done, declined, stopped, left, .. } = tally;
-    let left = match left.as_slice() {
+fn totals_message(tally: &ResponderTotals) -> String {
+    let ResponderTotals { done, declined, stopped, unfinished, .. } = tally;
+    let unfinished = match unfinished.as_slice() {
         [] => String::new(),
-        left => format!("; still active for: {}", text::list(left.iter().map(String::as_str), 10)),
+        unfinished => format!("; still active for: {}", text::list(unfinished.iter().map(String::as_str), 10)),
     };
-    format!("{done} done, {declined} declined, {stopped} stopped{left}")
+    format!("{done} done, {declined} declined, {stopped} stopped{unfinished}")
 }

@@ -6,7 +6,7 @@ use super::look_line;
 use super::text;
 use crate::core::analysis::compare::Fails;
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::look::{Look, PodLook};
+use crate::core::analysis::look::{Measurement, PodMeasurement};
 use crate::core::journal::{RunStarted, StepRecord};
 
 /// Width of a bar.
@@ -16,21 +16,21 @@ const CELL_COLUMNS: usize = 20;
 /// Lines for every analyzed step; empty without an analysis.
 pub fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
     let mut out = Vec::new();
-    for step in steps.iter().filter(|step| !step.looks.is_empty()) {
+    for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
         let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
         // Use one scale per evaluator, so that bars are comparable over time.
-        let evaluators = step.looks.iter().map(|look| look.evaluator.as_str());
+        let evaluators = step.measurements.iter().map(|look| look.evaluator.as_str());
         for evaluator in unique(evaluators) {
-            let looks = step.looks.iter().filter(|look| look.evaluator == evaluator).collect::<Vec<_>>();
+            let looks = step.measurements.iter().filter(|look| look.evaluator == evaluator).collect::<Vec<_>>();
             let most = looks.iter().flat_map(|look| &look.pods).filter_map(value).fold(Decimal::ONE, Decimal::max);
             let first = looks.first().map(|look| (look.lookback, look.threshold, look.query.clone()));
             let Some((lookback, threshold, query)) = first else { continue };
             let window = humantime::format_duration(lookback);
-            out.push(format!("{share}: {}, windows of {window}, threshold {threshold:.2}", text::clean(evaluator)));
+            out.push(format!("{share}: {}, windows of {window}, threshold {threshold:.2}", text::sanitize(evaluator)));
             if !query.is_empty() {
-                out.push(format!("  {}", text::clean(&query)));
+                out.push(format!("  {}", text::sanitize(&query)));
             }
-            out.extend(looks.iter().flat_map(|look| look_lines(look, most)));
+            out.extend(looks.iter().flat_map(|look| measurement_lines(look, most)));
         }
     }
     out
@@ -45,7 +45,7 @@ fn unique<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     })
 }
 
-fn look_lines(look: &Look, most: Decimal) -> Vec<String> {
+fn measurement_lines(look: &Measurement, most: Decimal) -> Vec<String> {
     let why = look_line::why(look).map_or(String::new(), |why| format!(": {why}"));
     let mut out = vec![format!("  {}  {}{why}; {}", clock(look.at), look_line::verdict(look), look_line::values(look))];
     out.extend(look.pods.iter().map(|pod| {
@@ -64,18 +64,18 @@ fn clock(at: Timestamp) -> String {
     text::time(at)
 }
 
-fn value(pod: &PodLook) -> Option<Decimal> {
+fn value(pod: &PodMeasurement) -> Option<Decimal> {
     pod.sample.state.measured().map(|measured| measured.value)
 }
 
 /// `████████┃···········`: filled up to the value, with a mark at the cutoff.
-fn bar(pod: &PodLook, most: Decimal) -> String {
+fn bar(pod: &PodMeasurement, most: Decimal) -> String {
     let cell = |value: Decimal| {
         let (value, most) = (value.get_millionths().max(0).unsigned_abs(), most.get_millionths().unsigned_abs().max(1));
         let cells = (u128::from(value) * u128::from(CELLS) / u128::from(most)).min(u128::from(CELLS));
         u64::try_from(cells).unwrap_or(CELLS)
     };
-    let (full, line) = (value(pod).map_or(0, cell), pod.line.map(cell));
+    let (full, line) = (value(pod).map_or(0, cell), pod.cutoff.map(cell));
     let unknown = value(pod).is_none();
     let glyph = |at: u64| match at {
         at if line == Some(at) => '┃',
@@ -91,52 +91,52 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::core::analysis::expected::Group;
-    use crate::core::analysis::look::{Outcome, Tally};
-    use crate::core::analysis::sample::{Measured, PodSample, State};
+    use crate::core::analysis::expected::AnalysisGroup;
+    use crate::core::analysis::look::{GroupStats, MeasurementOutcome};
+    use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
     use crate::core::analysis::verdict::Verdict;
     use crate::core::pod::PodUid;
 
-    fn pod(name: &str, state: State, fails: Fails) -> PodLook {
+    fn pod(name: &str, state: SampleState, fails: Fails) -> PodMeasurement {
         let sample = PodSample {
             uid: PodUid::new(name),
             name: name.into(),
-            group: Group::Canary,
+            group: AnalysisGroup::Canary,
             container: "app".into(),
             state,
             at_least: None,
         };
-        PodLook { sample, past: None, line: Some(Decimal::percent(25)), fails, capped: false }
+        PodMeasurement { sample, baseline: None, cutoff: Some(Decimal::percent(25)), fails, capped: false }
     }
 
-    fn measured(percent: u32) -> State {
-        State::Measured(Measured::plain(Decimal::percent(percent), 20))
+    fn measured(percent: u32) -> SampleState {
+        SampleState::Measured(SampleValue::plain(Decimal::percent(percent), 20))
     }
 
     #[test]
     fn a_bar_shows_its_value_and_cutoff() {
         assert_eq!(bar(&pod("a", measured(40), Fails::Yes), Decimal::ONE), "█████┃██············");
         assert_eq!(bar(&pod("a", measured(0), Fails::No), Decimal::ONE), "·····┃··············");
-        assert_eq!(bar(&pod("a", State::NoSeries, Fails::Perhaps), Decimal::ONE), "?????┃??????????????");
+        assert_eq!(bar(&pod("a", SampleState::NoSeries, Fails::Perhaps), Decimal::ONE), "?????┃??????????????");
         assert_eq!(bar(&pod("a", measured(200), Fails::Yes), Decimal::percent(200)), "██┃█████████████████");
     }
 
     #[test]
     fn a_measurement_lists_its_pods() {
-        let look = Look {
+        let look = Measurement {
             evaluator: "cpu-throttling".into(),
             at: Timestamp::UNIX_EPOCH,
             lookback: Duration::from_mins(5),
-            outcome: Outcome::Judged(Verdict::Fail),
+            outcome: MeasurementOutcome::Judged(Verdict::Fail),
             query: "q".into(),
             threshold: Decimal::percent(25),
-            canary: Tally { pods: 3, failing: 1, mean: Some(Decimal::percent(40)), ..Tally::default() },
-            control: Tally::default(),
-            pods: vec![pod("web-a", measured(40), Fails::Yes), pod("web-b", State::NoSeries, Fails::Perhaps)],
+            canary: GroupStats { pods: 3, failing: 1, mean: Some(Decimal::percent(40)), ..GroupStats::default() },
+            control: GroupStats::default(),
+            pods: vec![pod("web-a", measured(40), Fails::Yes), pod("web-b", SampleState::NoSeries, Fails::Perhaps)],
             remarks: Vec::new(),
         };
         assert_eq!(
-            look_lines(&look, Decimal::ONE),
+            measurement_lines(&look, Decimal::ONE),
             [
                 "  1970-01-01T00:00:00Z  Fail; canary 0.40 (3 pods, 1 fail), threshold 0.25",
                 "  █████┃██············ ✖ web-a 0.40, cutoff 0.25",

@@ -6,40 +6,40 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::look::{Class, Look, Tally};
+use super::look::{DisplayPriority, StateCounts, StateStyle};
 use super::{text, wording};
-use crate::core::analysis::look::Look as AnalysisLook;
+use crate::core::analysis::look::Measurement as AnalysisLook;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::event::{BegunStep, Event, Level, PodEvent, PodState, Started};
+use crate::core::rollout::event::{Event, Level, PodEvent, PodState, ResumedStep, Started};
 use crate::core::rollout::outcome::RunResult;
 use crate::core::rollout::waiting::WaitingOn;
 use crate::core::share::Share;
 
 /// The displayed state of a run.
 #[derive(Debug, Default)]
-pub struct Scene {
+pub struct RunViewModel {
     /// Another process drives the run.
     pub watching: bool,
-    pub(super) head: Option<Head>,
+    pub(super) header: Option<RunHeader>,
     pub(super) steps: Vec<StepRow>,
     /// The minimum duration of a step.
-    pub(super) step_takes: SignedDuration,
+    pub(super) min_step_duration: SignedDuration,
     /// Eligible pods that no step has selected yet.
     pub(super) not_started: usize,
     /// In selection order. Row indexes are stable.
     pub(super) rows: Vec<Row>,
     pub(super) by_name: HashMap<Box<str>, usize>,
     /// Rows in display priority: class, slot, row index.
-    ranked: BTreeSet<(Class, usize, usize)>,
+    ranked: BTreeSet<(DisplayPriority, usize, usize)>,
     /// Slots that in-flight pods can reuse, so that other rows do not move.
-    free_places: BTreeSet<usize>,
-    next_place: usize,
-    pub(super) tally: Tally,
+    free_slots: BTreeSet<usize>,
+    next_slot: usize,
+    pub(super) tally: StateCounts,
     pub(super) waiting: Option<WaitingOn>,
     pub(super) notices: VecDeque<Notice>,
     /// Each evaluator with its last measurement, in policy order.
     pub(super) analysis: Vec<(String, Option<Box<AnalysisLook>>)>,
-    pub(super) undo: Option<Undo>,
+    pub(super) rollback: Option<RollbackBanner>,
     pub(super) result: Option<Box<RunResult>>,
     /// The widest name and node so far. Columns never shrink.
     pub(super) name_width: usize,
@@ -47,7 +47,7 @@ pub struct Scene {
 }
 
 #[derive(Debug)]
-pub(super) struct Head {
+pub(super) struct RunHeader {
     pub at: Timestamp,
     pub context: Option<String>,
     pub namespace: String,
@@ -63,8 +63,8 @@ pub(super) struct Head {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StepPhase {
-    Ahead,
-    Working,
+    NotStarted,
+    InProgress,
     /// Every pod is at target and ready; the step is pausing.
     AtTarget,
     Passed,
@@ -95,7 +95,7 @@ pub(super) struct Row {
     pub measured: String,
     /// When the state began.
     pub since: Timestamp,
-    place: usize,
+    slot: usize,
 }
 
 #[derive(Debug)]
@@ -106,15 +106,15 @@ pub(super) struct Notice {
 }
 
 #[derive(Debug)]
-pub(super) struct Undo {
+pub(super) struct RollbackBanner {
     pub cause: String,
     pub pods: usize,
 }
 
 /// Maximum notices retained. Plain and JSON output have all of them.
-const NOTICES: usize = 10;
+const MAX_NOTICES: usize = 10;
 
-impl Scene {
+impl RunViewModel {
     pub fn apply(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => self.start(at, started),
@@ -127,8 +127,8 @@ impl Scene {
             }
             Event::Pod(pod) => self.pod(at, pod),
             Event::StepAtTarget { step, pods } => self.end_step(*step, StepPhase::AtTarget, *pods),
-            Event::AnalysisStarted { evaluators, .. } => self.expect_looks(evaluators),
-            Event::Looked { look, .. } => self.look(look),
+            Event::AnalysisStarted { evaluators, .. } => self.start_analysis(evaluators),
+            Event::Measured { measurement, .. } => self.apply_measurement(measurement),
             Event::StepPassed { step, pods, .. } => {
                 self.end_step(*step, StepPhase::Passed, *pods);
                 if let Some(row) = self.steps.get_mut(*step) {
@@ -137,7 +137,7 @@ impl Scene {
             }
             Event::RollbackStarted { cause, pods } => self.roll_back(cause, *pods),
             Event::Waiting { on } => self.waiting.clone_from(on),
-            Event::Notice { level, message } => self.notice(*level, text::clean(message).into_owned()),
+            Event::Notice { level, message } => self.notice(*level, text::sanitize(message).into_owned()),
             Event::Result(result) => {
                 self.waiting = None;
                 self.result = Some(result.clone());
@@ -148,38 +148,38 @@ impl Scene {
     fn start(&mut self, at: Timestamp, started: &Started) {
         *self = Self { watching: self.watching, ..Self::default() };
         self.not_started = started.eligible;
-        self.step_takes = SignedDuration::try_from(started.step_takes).unwrap_or(SignedDuration::MAX);
+        self.min_step_duration = SignedDuration::try_from(started.min_step_duration).unwrap_or(SignedDuration::MAX);
         let ahead = |share: &Share| StepRow {
             share: *share,
-            phase: StepPhase::Ahead,
+            phase: StepPhase::NotStarted,
             wanted: None,
             done: 0,
             began: None,
             took: None,
         };
         self.steps = started.steps.iter().map(ahead).collect();
-        for (row, begun) in self.steps.iter_mut().zip(&started.begun) {
+        for (row, begun) in self.steps.iter_mut().zip(&started.resumed_steps) {
             row.phase = match begun {
-                BegunStep { passed: true, .. } => StepPhase::Passed,
-                BegunStep { pods: 0, .. } => StepPhase::Working,
-                BegunStep { .. } => StepPhase::AtTarget,
+                ResumedStep { passed: true, .. } => StepPhase::Passed,
+                ResumedStep { pods: 0, .. } => StepPhase::InProgress,
+                ResumedStep { .. } => StepPhase::AtTarget,
             };
             let wanted = if begun.pods > 0 { begun.pods } else { row.share.of(started.eligible) };
             (row.wanted, row.done) = (Some(wanted), begun.pods);
             self.not_started = started.eligible.saturating_sub(wanted);
         }
-        self.head = Some(Head {
+        self.header = Some(RunHeader {
             at,
-            context: started.context.as_deref().map(|context| text::clean(context).into_owned()),
-            namespace: text::clean(&started.workload.namespace).into_owned(),
-            workload: text::clean(&started.workload.to_string()).into_owned(),
+            context: started.context.as_deref().map(|context| text::sanitize(context).into_owned()),
+            namespace: text::sanitize(&started.workload.namespace).into_owned(),
+            workload: text::sanitize(&started.workload.to_string()).into_owned(),
             run: wording::run_and_revision(started),
-            operator: text::clean(&started.operator).into_owned(),
-            resumed: started.resumed && !started.undoes,
+            operator: text::sanitize(&started.operator).into_owned(),
+            resumed: started.resumed && !started.is_rollback,
             supersedes: started.supersedes,
             changes: wording::changes_of(started, "→"),
         });
-        for message in wording::refusals(&started.refused) {
+        for message in wording::ineligible_lines(&started.ineligible) {
             self.notice(Level::Warning, message);
         }
     }
@@ -187,7 +187,7 @@ impl Scene {
     fn start_step(&mut self, step: usize, wanted: usize, at: Timestamp) {
         for (i, row) in self.steps.iter_mut().enumerate().take(step + 1) {
             if i == step {
-                (row.phase, row.wanted) = (StepPhase::Working, Some(wanted));
+                (row.phase, row.wanted) = (StepPhase::InProgress, Some(wanted));
                 row.began.get_or_insert(at);
             } else if row.phase != StepPhase::Passed {
                 // A resumed run emits no events for the steps that passed earlier.
@@ -204,12 +204,12 @@ impl Scene {
     }
 
     fn roll_back(&mut self, cause: &Cause, pods: usize) {
-        if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::Working) {
+        if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::InProgress) {
             (row.phase, row.done) = (StepPhase::Failed, self.tally.get(PodState::Ready));
         } else if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::AtTarget) {
             row.phase = StepPhase::Failed;
         }
-        self.undo = Some(Undo { cause: text::clean(&cause.to_string()).into_owned(), pods });
+        self.rollback = Some(RollbackBanner { cause: text::sanitize(&cause.to_string()).into_owned(), pods });
     }
 
     /// Adds a row for a selected pod before its first event.
@@ -221,10 +221,10 @@ impl Scene {
     }
 
     fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
-        let class = Look::of(pod.state, pod.restoring).class;
+        let class = StateStyle::of(pod.state, pod.restoring).class;
         let Some(&index) = self.by_name.get(&pod.name) else {
             let index = self.rows.len();
-            let name = text::clean(&pod.name).into_owned();
+            let name = text::sanitize(&pod.name).into_owned();
             self.name_width = self.name_width.max(text::width(&name));
             self.by_name.insert(pod.name.clone(), index);
             let row = Row {
@@ -235,16 +235,16 @@ impl Scene {
                 message: String::new(),
                 measured: String::new(),
                 since: at,
-                place: index,
+                slot: index,
             };
             self.rows.push(row);
             self.tally.add(pod.state);
-            self.place(index, class);
-            self.tell(index, pod);
+            self.assign_slot(index, class);
+            self.update_row(index, pod);
             return;
         };
         let row = &mut self.rows[index];
-        let before = Look::of(row.state, row.restoring).class;
+        let before = StateStyle::of(row.state, row.restoring).class;
         if (row.state, row.restoring) != (pod.state, pod.restoring) {
             row.since = at;
         }
@@ -255,35 +255,35 @@ impl Scene {
             row.measured.clear();
         }
         if before != class {
-            self.ranked.remove(&(before, row.place, index));
-            if before == Class::Moving {
-                self.free_places.insert(row.place);
+            self.ranked.remove(&(before, row.slot, index));
+            if before == DisplayPriority::InFlight {
+                self.free_slots.insert(row.slot);
             }
-            self.place(index, class);
+            self.assign_slot(index, class);
         }
-        self.tell(index, pod);
+        self.update_row(index, pod);
     }
 
     /// Assigns a row its slot within its class. In-flight pods reuse the slots of finished ones, so that other rows do
     /// not move. All other classes are in selection order.
-    fn place(&mut self, index: usize, class: Class) {
-        let place = if class == Class::Moving {
-            self.free_places.pop_first().unwrap_or_else(|| {
-                self.next_place += 1;
-                self.next_place - 1
+    fn assign_slot(&mut self, index: usize, class: DisplayPriority) {
+        let place = if class == DisplayPriority::InFlight {
+            self.free_slots.pop_first().unwrap_or_else(|| {
+                self.next_slot += 1;
+                self.next_slot - 1
             })
         } else {
             index
         };
-        self.rows[index].place = place;
+        self.rows[index].slot = place;
         self.ranked.insert((class, place, index));
     }
 
-    fn tell(&mut self, index: usize, pod: &PodEvent) {
+    fn update_row(&mut self, index: usize, pod: &PodEvent) {
         let row = &mut self.rows[index];
-        row.message = wording::said(&pod.message);
+        row.message = wording::pod_message(&pod.message);
         if let Some(node) = &pod.node {
-            row.node = text::clean(node).into_owned();
+            row.node = text::sanitize(node).into_owned();
             self.node_width = self.node_width.max(text::width(&row.node));
         }
     }
@@ -293,7 +293,7 @@ impl Scene {
             same.times += 1;
             return;
         }
-        if self.notices.len() == NOTICES {
+        if self.notices.len() == MAX_NOTICES {
             let least = self.notices.iter().position(|notice| notice.level == Level::Info);
             self.notices.remove(least.unwrap_or(0));
         }
@@ -306,21 +306,21 @@ impl Scene {
     }
 
     /// The current or last started step.
-    pub(super) fn step_now(&self) -> Option<(usize, &StepRow)> {
-        self.steps.iter().enumerate().rev().find(|(_, row)| row.phase != StepPhase::Ahead)
+    pub(super) fn current_step(&self) -> Option<(usize, &StepRow)> {
+        self.steps.iter().enumerate().rev().find(|(_, row)| row.phase != StepPhase::NotStarted)
     }
 
     /// The number of pods of a step that are currently done.
     pub(super) fn done_now(&self, row: &StepRow) -> usize {
         match row.phase {
-            StepPhase::Working => self.tally.get(PodState::Ready),
-            StepPhase::Ahead | StepPhase::AtTarget | StepPhase::Passed | StepPhase::Failed => row.done,
+            StepPhase::InProgress => self.tally.get(PodState::Ready),
+            StepPhase::NotStarted | StepPhase::AtTarget | StepPhase::Passed | StepPhase::Failed => row.done,
         }
     }
 
     /// The pod counts by state, as text.
     pub(super) fn counts(&self) -> String {
-        let mut parts = vec![self.tally.words_of(self.undo.is_some())];
+        let mut parts = vec![self.tally.summary_for(self.rollback.is_some())];
         if self.not_started > 0 {
             parts.push(format!("{} not started", self.not_started));
         }
@@ -330,9 +330,9 @@ impl Scene {
 
     /// At most `most` rows, and the counts of the hidden ones. If all fit, they are in selection order; otherwise
     /// failing, waiting and in-flight pods come first.
-    pub(super) fn shown_rows(&self, most: usize) -> (Vec<&Row>, Tally) {
+    pub(super) fn shown_rows(&self, most: usize) -> (Vec<&Row>, StateCounts) {
         if self.rows.len() <= most {
-            return (self.rows.iter().collect(), Tally::default());
+            return (self.rows.iter().collect(), StateCounts::default());
         }
         let shown = self.ranked.iter().take(most).map(|(_, _, index)| &self.rows[*index]).collect::<Vec<_>>();
         let mut rest = self.tally;

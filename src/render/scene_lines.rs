@@ -7,15 +7,15 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 
-use super::look::{self, Class, Look, READ_OUT, Tally};
-use super::paint::{Line, Paint};
-use super::scene::{Head, Row, Scene, StepPhase, StepRow};
+use super::look::{self, DisplayPriority, STATE_ORDER, StateCounts, StateStyle};
+use super::paint::{Line, TextStyle};
+use super::scene::{Row, RunHeader, RunViewModel, StepPhase, StepRow};
 use super::{text, wording};
 use crate::core::rollout::event::Level;
 
 /// The level of detail. It depends only on the height, so sections do not flicker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Room {
+enum DetailLevel {
     Full,
     /// No blank lines, one line of changes.
     Compact,
@@ -23,7 +23,7 @@ enum Room {
     Tiny,
 }
 
-impl Room {
+impl DetailLevel {
     fn of(height: usize) -> Self {
         match height {
             0..=11 => Self::Tiny,
@@ -46,26 +46,26 @@ const TREE: usize = 5;
 /// `7h59m`.
 const AGE: usize = 5;
 /// The minimum useful message width.
-const LEAST_MESSAGE: usize = 12;
-const WIDEST_NODE: usize = 30;
+const MIN_MESSAGE_WIDTH: usize = 12;
+const MAX_NODE_WIDTH: usize = 30;
 /// From this width, the wait message gets one line instead of two.
 const WIDE: usize = 120;
 
-impl Scene {
+impl RunViewModel {
     /// At most `height` lines of at most `width` columns, as they are at `now`.
     pub fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
-        let detail = Room::of(height);
-        let Some(head) = &self.head else {
+        let detail = DetailLevel::of(height);
+        let Some(head) = &self.header else {
             let lines = self.lines_before(width, detail, now);
-            return lines.iter().take(height).map(|line| line.show(width, colored)).collect();
+            return lines.iter().take(height).map(|line| line.render(width, colored)).collect();
         };
         let mut lines = vec![self.progress_line(now)];
         lines.extend(head_lines(head, detail, now));
-        if detail != Room::Tiny {
-            lines.push(self.bar(width));
+        if detail != DetailLevel::Tiny {
+            lines.push(self.step_bar(width));
         }
-        lines.extend(self.undo_lines(width, detail));
-        if detail != Room::Tiny {
+        lines.extend(self.rollback_lines(width, detail));
+        if detail != DetailLevel::Tiny {
             lines.extend(self.analysis_lines());
         }
         let foot = self.foot_lines(width, detail, now);
@@ -73,25 +73,25 @@ impl Scene {
         lines.extend(self.tree(width, left, detail, now));
         lines.extend(foot);
         lines.truncate(height);
-        lines.iter().map(|line| line.show(width, colored)).collect()
+        lines.iter().map(|line| line.render(width, colored)).collect()
     }
 
     /// The lines before the run starts: the wait for the lease and any notices.
-    fn lines_before(&self, width: usize, detail: Room, now: Timestamp) -> Vec<Line> {
+    fn lines_before(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
         let countdown = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now));
-        let mut lines =
-            countdown.map_or_else(Vec::new, |words| marked(look::CLOCK, Paint::Attention, &words, width, 2));
+        let mut lines = countdown
+            .map_or_else(Vec::new, |words| wrap_with_symbol(look::CLOCK, TextStyle::Attention, &words, width, 2));
         lines.extend(self.notice_lines(width, detail));
-        if !lines.is_empty() && detail != Room::Tiny {
-            lines.push(Line::new().with(Paint::Faint, "Ctrl-C stops waiting; no pod was changed"));
+        if !lines.is_empty() && detail != DetailLevel::Tiny {
+            lines.push(Line::new().with(TextStyle::Faint, "Ctrl-C stops waiting; no pod was changed"));
         }
         lines
     }
 
     /// `✔ 10% 2/2 · ◌ 25% 1/3 · 50% · 100%`. Finished steps are elided to keep the current one visible.
-    fn bar(&self, width: usize) -> Line {
+    fn step_bar(&self, width: usize) -> Line {
         let steps = self.steps.iter().map(|row| self.bar_step(row)).collect::<Vec<_>>();
-        let now = self.step_now().map_or(0, |(step, _)| step);
+        let now = self.current_step().map_or(0, |(step, _)| step);
         let separator = " · ";
         let wide = |steps: &[Line]| steps.iter().map(|step| step.width() + text::width(separator)).sum::<usize>();
         let mut first = 0;
@@ -100,10 +100,10 @@ impl Scene {
         }
         let mut line = Line::new();
         if first > 0 {
-            line.add(Paint::Faint, format!("{}{separator}", text::ELLIPSIS));
+            line.add(TextStyle::Faint, format!("{}{separator}", text::ELLIPSIS));
         }
         for (i, step) in steps.into_iter().skip(first).enumerate() {
-            line.add(Paint::Faint, if i == 0 { "" } else { separator });
+            line.add(TextStyle::Faint, if i == 0 { "" } else { separator });
             line.append(step);
         }
         line
@@ -111,29 +111,29 @@ impl Scene {
 
     fn bar_step(&self, row: &StepRow) -> Line {
         let (symbol, paint) = match row.phase {
-            StepPhase::Ahead => return Line::new().with(Paint::Faint, row.share.to_string()),
-            StepPhase::Working => (look::MOVING, Paint::Moving),
-            StepPhase::AtTarget => (look::CLOCK, Paint::Attention),
-            StepPhase::Passed => (look::GOOD, Paint::Good),
-            StepPhase::Failed => (look::BAD, Paint::Bad),
+            StepPhase::NotStarted => return Line::new().with(TextStyle::Faint, row.share.to_string()),
+            StepPhase::InProgress => (look::IN_FLIGHT, TextStyle::InFlight),
+            StepPhase::AtTarget => (look::CLOCK, TextStyle::Attention),
+            StepPhase::Passed => (look::GOOD, TextStyle::Good),
+            StepPhase::Failed => (look::BAD, TextStyle::Bad),
         };
         let count = row.wanted.map_or(String::new(), |wanted| format!(" {}/{wanted}", self.done_now(row)));
-        Line::new().with(paint, symbol).with(Paint::Strong, format!(" {}", row.share)).with(Paint::Plain, count)
+        Line::new().with(paint, symbol).with(TextStyle::Strong, format!(" {}", row.share)).with(TextStyle::Plain, count)
     }
 
-    fn undo_lines(&self, width: usize, detail: Room) -> Vec<Line> {
-        let Some(undo) = &self.undo else {
+    fn rollback_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
+        let Some(undo) = &self.rollback else {
             return Vec::new();
         };
         let words = format!("rolling back {}: {}", text::plural(undo.pods, "pod"), undo.cause);
-        marked(look::BAD, Paint::Bad, &words, width, if detail == Room::Full { 2 } else { 1 })
+        wrap_with_symbol(look::BAD, TextStyle::Bad, &words, width, if detail == DetailLevel::Full { 2 } else { 1 })
     }
 
     /// The pods that fit, and a summary line for the rest.
-    fn tree(&self, width: usize, most: usize, detail: Room, now: Timestamp) -> Vec<Line> {
+    fn tree(&self, width: usize, most: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
         let columns = self.columns(width);
         let mut lines = Vec::new();
-        if detail != Room::Tiny && most > 2 {
+        if detail != DetailLevel::Tiny && most > 2 {
             lines.push(column_heads(columns));
         }
         let most = most - lines.len();
@@ -146,23 +146,23 @@ impl Scene {
             lines.push(pod_line(row, branch, columns, now));
         }
         if rest_line && most > 0 {
-            lines.push(Line::new().with(Paint::Faint, "└─ ").with(Paint::Plain, self.rest_words(rest)));
+            lines.push(Line::new().with(TextStyle::Faint, "└─ ").with(TextStyle::Plain, self.hidden_summary(rest)));
         }
         lines
     }
 
     /// `… 37 more ok, 450 not started`.
-    fn rest_words(&self, rest: Tally) -> String {
-        let class = |state| Look::of(state, false).class;
-        let (ok, all) = READ_OUT.into_iter().fold((0, 0), |(ok, all), state| {
+    fn hidden_summary(&self, rest: StateCounts) -> String {
+        let class = |state| StateStyle::of(state, false).class;
+        let (ok, all) = STATE_ORDER.into_iter().fold((0, 0), |(ok, all), state| {
             let count = rest.get(state);
-            (if class(state) == Class::Ok { ok + count } else { ok }, all + count)
+            (if class(state) == DisplayPriority::Ok { ok + count } else { ok }, all + count)
         });
         let mut parts = Vec::new();
         if all > 0 && ok == all {
             parts.push(format!("{} {all} more ok", text::ELLIPSIS));
         } else if all > 0 {
-            parts.push(format!("{} {all} more: {}", text::ELLIPSIS, rest.words_of(self.undo.is_some())));
+            parts.push(format!("{} {all} more: {}", text::ELLIPSIS, rest.summary_for(self.rollback.is_some())));
         }
         match self.not_started {
             0 => {}
@@ -173,27 +173,27 @@ impl Scene {
 
     fn columns(&self, width: usize) -> Columns {
         let name = self.name_width.max(4).min(width * 2 / 5);
-        let node = self.node_width.clamp(4, WIDEST_NODE);
-        let fixed = TREE + name + 2 + look::WORD_WIDTH + 2 + AGE + 2 + LEAST_MESSAGE;
+        let node = self.node_width.clamp(4, MAX_NODE_WIDTH);
+        let fixed = TREE + name + 2 + look::STATE_LABEL_WIDTH + 2 + AGE + 2 + MIN_MESSAGE_WIDTH;
         Columns { name, node: (self.node_width > 0 && fixed + node + 2 <= width).then_some(node) }
     }
 
-    fn notice_lines(&self, width: usize, detail: Room) -> Vec<Line> {
+    fn notice_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
         let mut lines = Vec::new();
         let notices = match detail {
-            Room::Full => 3,
-            Room::Compact | Room::Tiny => 1,
+            DetailLevel::Full => 3,
+            DetailLevel::Compact | DetailLevel::Tiny => 1,
         };
         // The newest notice gets several lines if there is space.
-        let most = if detail == Room::Full { 3 } else { 1 };
+        let most = if detail == DetailLevel::Full { 3 } else { 1 };
         let shown = self.notices.iter().skip(self.notices.len().saturating_sub(notices)).collect::<Vec<_>>();
         for (at, notice) in shown.iter().enumerate() {
             let (symbol, paint) = match notice.level {
-                Level::Info => ("·", Paint::Faint),
-                Level::Warning => (look::WARNING, Paint::Attention),
+                Level::Info => ("·", TextStyle::Faint),
+                Level::Warning => (look::WARNING, TextStyle::Attention),
             };
             let times = if notice.times > 1 { format!(" ({} times)", notice.times) } else { String::new() };
-            lines.extend(marked(
+            lines.extend(wrap_with_symbol(
                 symbol,
                 paint,
                 &format!("{}{times}", notice.message),
@@ -204,51 +204,51 @@ impl Scene {
         lines
     }
 
-    fn foot_lines(&self, width: usize, detail: Room, now: Timestamp) -> Vec<Line> {
+    fn foot_lines(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
         let mut lines = Vec::new();
-        if detail == Room::Full {
+        if detail == DetailLevel::Full {
             lines.push(Line::new());
         }
-        let most = if detail == Room::Full && width < WIDE { 2 } else { 1 };
+        let most = if detail == DetailLevel::Full && width < WIDE { 2 } else { 1 };
         let first = lines.len();
         if let Some(countdown) = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now)) {
-            lines.extend(marked(look::CLOCK, Paint::Attention, &countdown, width, most));
+            lines.extend(wrap_with_symbol(look::CLOCK, TextStyle::Attention, &countdown, width, most));
         } else if let Some(waiting) = &self.waiting {
             let words = format!("waiting {} {}", text::age_at(waiting.since, now), wording::waiting_for(waiting));
-            lines.extend(marked(look::CLOCK, Paint::Attention, &words, width, most));
+            lines.extend(wrap_with_symbol(look::CLOCK, TextStyle::Attention, &words, width, most));
             // Show the end condition once the wait is running late.
             if wording::is_late(waiting, now) {
                 // The time comes first, so that it is never truncated.
                 let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!("{left}, "));
-                lines.push(Line::new().with(Paint::Plain, format!("  {left}{}", wording::waiting_until(waiting))));
+                lines.push(Line::new().with(TextStyle::Plain, format!("  {left}{}", wording::waiting_until(waiting))));
             }
         } else {
-            lines.push(Line::new().with(Paint::Moving, look::MOVING).with(Paint::Plain, " working"));
+            lines.push(Line::new().with(TextStyle::InFlight, look::IN_FLIGHT).with(TextStyle::Plain, " working"));
         }
         // Use the same height for every wait, so that the lines below do not move.
         lines.resize(first + most + 1, Line::new());
         lines.extend(self.notice_lines(width, detail));
-        if detail != Room::Tiny {
+        if detail != DetailLevel::Tiny {
             let hint = if self.watching {
                 "Ctrl-C stops watching; the run continues"
             } else {
                 "Ctrl-C stops safely; the run can be resumed"
             };
-            lines.push(Line::new().with(Paint::Faint, hint));
+            lines.push(Line::new().with(TextStyle::Faint, hint));
         }
         lines
     }
 }
 
-fn head_lines(head: &Head, detail: Room, now: Timestamp) -> Vec<Line> {
-    let mut what = Line::new().with(Paint::Strong, head.workload.clone());
-    what.add(Paint::Faint, "  namespace ");
-    what.add(Paint::Plain, head.namespace.clone());
+fn head_lines(head: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
+    let mut what = Line::new().with(TextStyle::Strong, head.workload.clone());
+    what.add(TextStyle::Faint, "  namespace ");
+    what.add(TextStyle::Plain, head.namespace.clone());
     if let Some(context) = &head.context {
-        what.add(Paint::Faint, "  context ");
-        what.add(Paint::Plain, context.clone());
+        what.add(TextStyle::Faint, "  context ");
+        what.add(TextStyle::Plain, context.clone());
     }
-    if detail == Room::Tiny {
+    if detail == DetailLevel::Tiny {
         return vec![what];
     }
     let mut run = format!("{}, {}, by {}", head.run, text::age_at(head.at, now), head.operator);
@@ -258,15 +258,15 @@ fn head_lines(head: &Head, detail: Room, now: Timestamp) -> Vec<Line> {
     if let Some(before) = head.supersedes {
         let _ = write!(run, ", supersedes run {before}");
     }
-    let mut lines = vec![what, Line::new().with(Paint::Plain, run)];
-    let most = if detail == Room::Full { 3 } else { 1 };
+    let mut lines = vec![what, Line::new().with(TextStyle::Plain, run)];
+    let most = if detail == DetailLevel::Full { 3 } else { 1 };
     let whole = if head.changes.len() > most { most - 1 } else { most };
-    lines.extend(head.changes.iter().take(whole).map(|change| Line::new().with(Paint::Plain, change.clone())));
+    lines.extend(head.changes.iter().take(whole).map(|change| Line::new().with(TextStyle::Plain, change.clone())));
     if head.changes.len() > whole {
         let more = text::plural(head.changes.len() - whole, "more container");
-        lines.push(Line::new().with(Paint::Faint, format!("{} {more}", text::ELLIPSIS)));
+        lines.push(Line::new().with(TextStyle::Faint, format!("{} {more}", text::ELLIPSIS)));
     }
-    if detail == Room::Full {
+    if detail == DetailLevel::Full {
         lines.push(Line::new());
     }
     lines
@@ -277,34 +277,37 @@ fn column_heads(columns: Columns) -> Line {
     if let Some(node) = columns.node {
         let _ = write!(heads, "{:node$}  ", "NODE");
     }
-    let _ = write!(heads, "{:1$}  {2:AGE$}  MESSAGE", "STATE", look::WORD_WIDTH, "SINCE");
-    Line::new().with(Paint::Faint, heads)
+    let _ = write!(heads, "{:1$}  {2:AGE$}  MESSAGE", "STATE", look::STATE_LABEL_WIDTH, "SINCE");
+    Line::new().with(TextStyle::Faint, heads)
 }
 
 fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -> Line {
-    let style = Look::of(row.state, row.restoring);
+    let style = StateStyle::of(row.state, row.restoring);
     let body = match style.class {
-        Class::Failing => Paint::Bad,
-        Class::Queued | Class::Gone => Paint::Faint,
-        Class::Waiting | Class::Moving | Class::LeftOut | Class::Ok => Paint::Plain,
+        DisplayPriority::Failing => TextStyle::Bad,
+        DisplayPriority::Queued | DisplayPriority::Gone => TextStyle::Faint,
+        DisplayPriority::Waiting | DisplayPriority::InFlight | DisplayPriority::Excluded | DisplayPriority::Ok => {
+            TextStyle::Plain
+        }
     };
-    let mut line = Line::new().with(Paint::Faint, branch).with(style.paint, style.symbol).with(Paint::Plain, " ");
-    line.add(Paint::Plain, text::pad(&text::fit_middle(&row.name, columns.name), columns.name + 2));
+    let mut line =
+        Line::new().with(TextStyle::Faint, branch).with(style.paint, style.symbol).with(TextStyle::Plain, " ");
+    line.add(TextStyle::Plain, text::pad(&text::truncate_middle(&row.name, columns.name), columns.name + 2));
     if let Some(node) = columns.node {
-        line.add(Paint::Faint, text::pad(&text::fit_middle(&row.node, node), node + 2));
+        line.add(TextStyle::Faint, text::pad(&text::truncate_middle(&row.node, node), node + 2));
     }
-    line.add(body, text::pad(style.word, look::WORD_WIDTH + 2));
-    line.add(Paint::Faint, text::pad(&text::age_at(row.since, now), AGE + 2));
-    line.add(Paint::Plain, if row.message.is_empty() { row.measured.clone() } else { row.message.clone() });
+    line.add(body, text::pad(style.label, look::STATE_LABEL_WIDTH + 2));
+    line.add(TextStyle::Faint, text::pad(&text::age_at(row.since, now), AGE + 2));
+    line.add(TextStyle::Plain, if row.message.is_empty() { row.measured.clone() } else { row.message.clone() });
     line
 }
 
 /// A symbol and a message, wrapped and truncated to at most `most` lines.
-fn marked(symbol: &'static str, paint: Paint, words: &str, width: usize, most: usize) -> Vec<Line> {
+fn wrap_with_symbol(symbol: &'static str, paint: TextStyle, words: &str, width: usize, most: usize) -> Vec<Line> {
     let wrapped = text::wrap(words, width.saturating_sub(2), most).into_iter();
     let lines = wrapped.enumerate().map(|(i, words)| {
-        let (symbol, paint) = if i == 0 { (symbol, paint) } else { (" ", Paint::Plain) };
-        Line::new().with(paint, symbol).with(Paint::Plain, format!(" {words}"))
+        let (symbol, paint) = if i == 0 { (symbol, paint) } else { (" ", TextStyle::Plain) };
+        Line::new().with(paint, symbol).with(TextStyle::Plain, format!(" {words}"))
     });
     lines.collect()
 }
@@ -315,13 +318,13 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::rollout::event::{BegunStep, Event};
-    use crate::render::stories::{self, Story};
+    use crate::core::rollout::event::{Event, ResumedStep};
+    use crate::render::stories::{self, EventScript};
 
     /// The view model `seconds` after the start, and that time.
-    fn at(script: &Story, seconds: i64) -> (Scene, Timestamp) {
+    fn at(script: &EventScript, seconds: i64) -> (RunViewModel, Timestamp) {
         let now = script.events[0].0 + SignedDuration::from_secs(seconds);
-        let mut view = Scene::default();
+        let mut view = RunViewModel::default();
         for (at, event) in script.events.iter().filter(|(at, _)| *at <= now) {
             view.apply(*at, event);
         }
@@ -346,7 +349,7 @@ mod tests {
     #[case("many", &stories::many(10_000), 300, 80, 24)]
     fn looks(
         #[case] name: &str,
-        #[case] script: &Story,
+        #[case] script: &EventScript,
         #[case] seconds: i64,
         #[case] width: usize,
         #[case] height: usize,
@@ -375,9 +378,9 @@ mod tests {
 
     #[test]
     fn a_resumed_run_shows_its_earlier_steps() {
-        let mut script = Story::begin(5, "10%,25%,50%,100%");
+        let mut script = EventScript::begin(5, "10%,25%,50%,100%");
         let Event::Started(started) = &mut script.events[0].1 else { panic!("a story begins with its run") };
-        started.begun = vec![BegunStep { pods: 1, passed: true }, BegunStep { pods: 2, passed: false }];
+        started.resumed_steps = vec![ResumedStep { pods: 1, passed: true }, ResumedStep { pods: 2, passed: false }];
         let (view, now) = at(&script, 0);
         let lines = view.lines(79, 23, now, false).join("\n");
         assert!(lines.contains("✔ 10% 1/1 · ◷ 25% 2/2 · 50% · 100%"), "{lines}");
@@ -386,7 +389,7 @@ mod tests {
 
     #[test]
     fn a_finished_pod_moves_no_other_row() {
-        let mut script = Story::begin(500, "100%");
+        let mut script = EventScript::begin(500, "100%");
         for pod in script.step(0).take(32) {
             script.pod(pod, crate::core::rollout::event::PodState::Pending, "");
         }
@@ -394,8 +397,8 @@ mod tests {
         script.pod(3, crate::core::rollout::event::PodState::Ready, "");
         script.pod(32, crate::core::rollout::event::PodState::Pending, "");
         let (after, now) = at(&script, 0);
-        let lines = |view: &Scene| view.lines(79, 23, now, false);
-        let names = |pod: usize| Story::name(pod).to_string();
+        let lines = |view: &RunViewModel| view.lines(79, 23, now, false);
+        let names = |pod: usize| EventScript::name(pod).to_string();
         let (before, after) = (lines(&before), lines(&after));
         let changed = before.iter().zip(&after).filter(|(b, a)| b != a).collect::<Vec<_>>();
         let tree = changed.iter().filter(|(b, _)| b.contains("payments-7d")).collect::<Vec<_>>();

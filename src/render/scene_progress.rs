@@ -2,44 +2,44 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::paint::{Line, Paint};
-use super::scene::{Scene, StepPhase};
+use super::paint::{Line, TextStyle};
+use super::scene::{RunViewModel, StepPhase};
 use super::text;
 use crate::core::rollout::event::PodState;
 
 /// The width of the bar.
 const BAR: usize = 20;
 
-impl Scene {
+impl RunViewModel {
     /// `██████░░░░ 5/10 pods · step 3/4 · about 2m left`.
     pub(super) fn progress_line(&self, now: Timestamp) -> Line {
         let left_out =
             self.tally.get(PodState::Foreign) + self.tally.get(PodState::Skipped) + self.tally.get(PodState::Gone);
-        let (done, all) = match &self.undo {
+        let (done, all) = match &self.rollback {
             Some(undo) => (self.tally.get(PodState::Restored), undo.pods),
             None => (self.tally.get(PodState::Ready), (self.rows.len() + self.not_started).saturating_sub(left_out)),
         };
         let full = (BAR * done.min(all)).checked_div(all).unwrap_or(0);
-        let paint = if self.undo.is_some() { Paint::Attention } else { Paint::Good };
-        let mut line = Line::new().with(paint, "█".repeat(full)).with(Paint::Faint, "░".repeat(BAR - full));
-        let back = if self.undo.is_some() { " restored" } else { "" };
-        line.add(Paint::Strong, format!(" {done}/{}{back}", text::plural(all, "pod")));
-        if self.undo.is_none()
-            && let Some((step, _)) = self.step_now()
+        let paint = if self.rollback.is_some() { TextStyle::Attention } else { TextStyle::Good };
+        let mut line = Line::new().with(paint, "█".repeat(full)).with(TextStyle::Faint, "░".repeat(BAR - full));
+        let back = if self.rollback.is_some() { " restored" } else { "" };
+        line.add(TextStyle::Strong, format!(" {done}/{}{back}", text::plural(all, "pod")));
+        if self.rollback.is_none()
+            && let Some((step, _)) = self.current_step()
         {
-            line.add(Paint::Plain, format!(" · step {}/{}", step + 1, self.steps.len()));
+            line.add(TextStyle::Plain, format!(" · step {}/{}", step + 1, self.steps.len()));
         }
-        if let Some(left) = self.run_left(now) {
-            line.add(Paint::Plain, format!(" · {} left", roughly(left)));
+        if let Some(left) = self.estimated_time_left(now) {
+            line.add(TextStyle::Plain, format!(" · {} left", roughly(left)));
         }
         line
     }
 
     /// Estimates the time left from the mean or minimum step duration. `None` if no estimate is meaningful.
-    fn run_left(&self, now: Timestamp) -> Option<SignedDuration> {
+    fn estimated_time_left(&self, now: Timestamp) -> Option<SignedDuration> {
         // The end of a deferral is unpredictable.
         let is_deferred = self.tally.get(PodState::Deferred) > 0;
-        if self.undo.is_some() || self.result.is_some() || is_deferred {
+        if self.rollback.is_some() || self.result.is_some() || is_deferred {
             return None;
         }
         let took = self.steps.iter().filter_map(|row| row.took).collect::<Vec<_>>();
@@ -47,15 +47,15 @@ impl Scene {
             .ok()
             .filter(|count| *count > 0)
             .map(|count| took.iter().sum::<SignedDuration>() / count);
-        let each = mean.unwrap_or_default().max(self.step_takes);
-        let present = self.steps.iter().find(|row| matches!(row.phase, StepPhase::Working | StepPhase::AtTarget));
+        let each = mean.unwrap_or_default().max(self.min_step_duration);
+        let present = self.steps.iter().find(|row| matches!(row.phase, StepPhase::InProgress | StepPhase::AtTarget));
         let spent = present.and_then(|row| row.began).map_or(SignedDuration::ZERO, |began| now.duration_since(began));
         if each.is_zero() || spent > each * 2 {
             return None;
         }
         let eligible = self.rows.len() + self.not_started;
         let mut before = present.and_then(|row| row.wanted).unwrap_or(0);
-        let ahead = self.steps.iter().filter(|row| row.phase == StepPhase::Ahead).filter(|row| {
+        let ahead = self.steps.iter().filter(|row| row.phase == StepPhase::NotStarted).filter(|row| {
             let wanted = row.share.of(eligible);
             wanted > std::mem::replace(&mut before, wanted)
         });

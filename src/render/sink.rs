@@ -16,7 +16,7 @@ impl Sink {
     }
 
     /// Writes and flushes `text`, so that progress is visible immediately.
-    pub fn put(&mut self, text: &str) {
+    pub fn write(&mut self, text: &str) {
         if self.closed || text.is_empty() {
             return;
         }
@@ -52,15 +52,15 @@ mod tests {
     #[test]
     fn a_broken_pipe_is_not_an_error() {
         let mut sink = Sink::new(Box::new(Broken(io::ErrorKind::BrokenPipe)));
-        sink.put("one\n");
-        sink.put("two\n");
+        sink.write("one\n");
+        sink.write("two\n");
         assert!(sink.finish().is_ok());
     }
 
     #[test]
     fn a_full_disk_is_reported_by_finish() {
         let mut sink = Sink::new(Box::new(Broken(io::ErrorKind::StorageFull)));
-        sink.put("one\n");
+        sink.write("one\n");
         assert_eq!(sink.finish().unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert!(sink.finish().is_ok());
     }

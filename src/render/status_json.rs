@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::document::Document;
-use super::status_view::{StatusView, is_held, last_finished, verbs};
+use super::status_view::{StatusView, is_paused_for_adoption, last_finished, verbs};
 use crate::core::journal::{Run, Stage};
-use crate::core::lock::readable;
-use crate::core::status::{Operator, PodStatus, Status, command, ending_word, state_since, state_word, step_of};
+use crate::core::lock::format_holder;
+use crate::core::status::{LeaseHolder, PodStatus, Status, command, outcome_name, state_name, state_since, step_of};
 
 /// The full status, including every pod.
 pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
@@ -17,17 +17,17 @@ pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
         "workload": status.workload,
         "gone": status.gone,
         "foreignRecord": status.foreign_record,
-        "holder": holder_json(&status.operator),
+        "holder": holder_json(&status.holder),
         "run": status.record.run.as_ref().map(|run| run_json(status, run)),
         "persistence": persistence_json(status),
         "unhealthy": status.unhealthy,
         "lastFinished": last_finished(status).map(|run| json!({
             "run": run.started.run,
             "revision": run.started.revision,
-            "outcome": ending_word(&run.ending),
+            "outcome": outcome_name(&run.outcome),
             "endedAt": run.ended,
         })),
-        "denied": status.record.folded.denied.keys().collect::<Vec<_>>(),
+        "denied": status.record.compacted.denied.keys().collect::<Vec<_>>(),
     });
     if let Some(count) = status.stale_hash {
         fields["staleHash"] = json!({"repair": crate::core::canary::repair_command(&status.workload, count)});
@@ -36,31 +36,31 @@ pub fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
 }
 
 fn persistence_json(status: &Status) -> Value {
-    let known = status.record.folded.persistence.as_ref();
+    let known = status.record.compacted.persistence.as_ref();
     let mut out = json!(known);
     if !out.is_object() {
         out = json!({"mode": "none"});
     }
-    out["bornWith"] = json!(status.born_with);
+    out["bornWith"] = json!(status.new_pod_values);
     out
 }
 
-fn holder_json(operator: &Operator) -> Value {
+fn holder_json(operator: &LeaseHolder) -> Value {
     match operator {
-        Operator::Nobody => Value::Null,
-        Operator::Unknown(reason) => json!({"unknown": reason}),
-        Operator::Held { identity, since, renewed, silent } => json!({
-            "name": readable(identity),
+        LeaseHolder::Vacant => Value::Null,
+        LeaseHolder::Unknown(reason) => json!({"unknown": reason}),
+        LeaseHolder::Held { identity, since, renewed, expired_age } => json!({
+            "name": format_holder(identity),
             "identity": identity,
             "since": since,
             "renewedAt": renewed,
-            "atWork": silent.is_none(),
+            "atWork": expired_age.is_none(),
         }),
     }
 }
 
 fn run_json(status: &Status, run: &Run) -> Value {
-    let seen = status.survey.as_ref();
+    let seen = status.inspection.as_ref();
     let mut out = json!({
         "run": run.started.run,
         "revision": run.started.revision,
@@ -72,8 +72,8 @@ fn run_json(status: &Status, run: &Run) -> Value {
         "target": run.started.target,
         "eligible": run.started.eligible,
         "shares": run.started.policy.steps,
-        "state": state_word(run, &status.operator),
-        "since": state_since(run, &status.operator),
+        "state": state_name(run, &status.holder),
+        "since": state_since(run, &status.holder),
         "step": step_of(run),
         "steps": run.steps,
         "checks": status.checks(run),
@@ -83,7 +83,7 @@ fn run_json(status: &Status, run: &Run) -> Value {
         "result": seen.and_then(|seen| seen.result.as_ref()).map(|result| &result.conclusion),
         "next": verbs(status, run).iter().map(|verb| command(verb, &status.workload)).collect::<Vec<_>>(),
     });
-    if is_held(status, run) {
+    if is_paused_for_adoption(status, run) {
         out["holdsWorkload"] = json!(true);
     }
     if let Stage::RollingBack { cause, .. } = &run.stage {
@@ -117,8 +117,8 @@ fn pod_json(status: &Status, pod: &PodStatus) -> Value {
         "values": values.collect::<Vec<_>>(),
         "lostWhenReplaced": pod.is_lost_when_replaced(),
     });
-    if !pod.own.is_empty() {
-        out["podResources"] = json!(pod.own);
+    if !pod.pod_level.is_empty() {
+        out["podResources"] = json!(pod.pod_level);
     }
     out
 }

@@ -4,32 +4,32 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::page::Page;
-use super::table::{Column, Cut, Table};
+use super::table::{Column, Table, TruncateAt};
 use super::{text, wording};
-use crate::core::journal::{Fate, Record, Run, Stage};
-use crate::core::lock::readable;
-use crate::core::rollout::outcome::Ending;
-use crate::core::status::{Operator, ending_word, next_verbs, state_since, state_word, step_of};
+use crate::core::journal::{PodDisposition, Record, Run, Stage};
+use crate::core::lock::format_holder;
+use crate::core::rollout::outcome::RunOutcome;
+use crate::core::status::{LeaseHolder, next_verbs, outcome_name, state_name, state_since, step_of};
 use crate::core::workload::WorkloadRef;
 
 /// A record, or why it cannot be read.
-pub struct Listed {
+pub struct StatusRow {
     /// Set when several contexts are listed.
     pub context: Option<String>,
     pub workload: WorkloadRef,
     pub record: Result<Record, String>,
-    pub operator: Operator,
+    pub holder: LeaseHolder,
 }
 
 /// NAMESPACE and STEP are shown where a row has one.
 const COLUMNS: &[Column] = &[
-    Column::filled("CONTEXT"),
-    Column::filled("NAMESPACE"),
+    Column::non_empty("CONTEXT"),
+    Column::non_empty("NAMESPACE"),
     Column::new("WORKLOAD"),
     Column::new("RUN"),
     Column::wide("REVISION"),
     Column::new("STATE"),
-    Column::filled("STEP"),
+    Column::non_empty("STEP"),
     Column::new("PODS"),
     Column::new("HOLDER"),
     Column::new("AGE"),
@@ -37,10 +37,16 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// The columns to truncate on a narrow terminal, in order.
-const CUTS: [(usize, Cut); 5] = [(8, Cut::End), (2, Cut::Middle), (1, Cut::Middle), (0, Cut::Middle), (5, Cut::End)];
+const CUTS: [(usize, TruncateAt); 5] = [
+    (8, TruncateAt::End),
+    (2, TruncateAt::Middle),
+    (1, TruncateAt::Middle),
+    (0, TruncateAt::Middle),
+    (5, TruncateAt::End),
+];
 
 /// Renders the table. `all` adds the namespace, like kubectl's `-A`.
-pub fn table(listed: &[Listed], all: bool, wide: bool, columns: usize, now: Timestamp) -> String {
+pub fn table(listed: &[StatusRow], all: bool, wide: bool, columns: usize, now: Timestamp) -> String {
     let columns = if wide { usize::MAX } else { columns };
     let mut page = Page::new(columns);
     // An error does not fit in a column, so it goes below the table when the width is limited.
@@ -60,7 +66,7 @@ pub fn table(listed: &[Listed], all: bool, wide: bool, columns: usize, now: Time
     for one in listed.iter().filter(|_| below) {
         if let Err(reason) = &one.record {
             let (namespace, workload) = (&one.workload.namespace, one.workload.to_string());
-            page.line(&text::clean(&format!("{namespace}/{workload}: {}", unreadable(reason))));
+            page.line(&text::sanitize(&format!("{namespace}/{workload}: {}", unreadable(reason))));
         }
     }
     page.into_text()
@@ -70,14 +76,14 @@ fn unreadable(reason: &str) -> String {
     format!("<unreadable: {reason}>")
 }
 
-fn row(listed: &Listed, wide: bool, below: bool, now: Timestamp) -> [String; 9] {
+fn row(listed: &StatusRow, wide: bool, below: bool, now: Timestamp) -> [String; 9] {
     let dash = || "-".to_owned();
     let workload = listed.workload.to_string();
-    let holder = match &listed.operator {
-        Operator::Nobody => dash(),
-        Operator::Held { identity, silent: None, .. } => who(identity),
-        Operator::Held { identity, silent: Some(_), .. } => format!("{}?", who(identity)),
-        Operator::Unknown(_) => "<unknown>".to_owned(),
+    let holder = match &listed.holder {
+        LeaseHolder::Vacant => dash(),
+        LeaseHolder::Held { identity, expired_age: None, .. } => holder_name(identity),
+        LeaseHolder::Held { identity, expired_age: Some(_), .. } => format!("{}?", holder_name(identity)),
+        LeaseHolder::Unknown(_) => "<unknown>".to_owned(),
     };
     let record = match &listed.record {
         Ok(record) => record,
@@ -89,24 +95,24 @@ fn row(listed: &Listed, wide: bool, below: bool, now: Timestamp) -> [String; 9] 
     let Some(run) = &record.run else {
         return [workload, dash(), dash(), "None".to_owned(), dash(), dash(), holder, dash(), dash()];
     };
-    let state = state_word(run, &listed.operator);
+    let state = state_name(run, &listed.holder);
     let step = step_of(run).and_then(|step| run.started.policy.steps.shares().get(step));
     [
         workload,
         run.started.run.to_string(),
         run.started.revision.to_string(),
-        if wide { state } else { wording::short(state) }.to_owned(),
+        if wide { state } else { wording::short_state(state) }.to_owned(),
         step.map_or_else(dash, ToString::to_string),
         format!("{}/{}", changed(run), run.started.eligible),
         holder,
-        text::age_at(state_since(run, &listed.operator), now),
-        next_verbs(&listed.workload, None, run, &listed.operator).first().copied().unwrap_or("-").to_owned(),
+        text::age_at(state_since(run, &listed.holder), now),
+        next_verbs(&listed.workload, None, run, &listed.holder).first().copied().unwrap_or("-").to_owned(),
     ]
 }
 
 /// `user@host` alone.
-fn who(identity: &str) -> String {
-    let readable = readable(identity);
+fn holder_name(identity: &str) -> String {
+    let readable = format_holder(identity);
     readable.split(" (pid").next().unwrap_or_default().to_owned()
 }
 
@@ -114,36 +120,38 @@ fn who(identity: &str) -> String {
 fn changed(run: &Run) -> usize {
     match &run.stage {
         Stage::Ended {
-            ending: Ending::RolledBack { .. } | Ending::RollbackIncomplete { .. }, not_restored, ..
+            outcome: RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. },
+            not_restored,
+            ..
         } => not_restored.len(),
         Stage::Ended { .. }
         | Stage::Stepping { .. }
         | Stage::Pausing { .. }
         | Stage::Analyzing { .. }
         | Stage::Persisting { .. }
-        | Stage::RollingBack { .. } => taken(run),
+        | Stage::RollingBack { .. } => selected_count(run),
     }
 }
 
-fn taken(run: &Run) -> usize {
-    run.intents.values().filter(|intent| matches!(intent.fate, Fate::Taken { .. })).count()
+fn selected_count(run: &Run) -> usize {
+    run.pods.values().filter(|intent| matches!(intent.disposition, PodDisposition::Selected { .. })).count()
 }
 
-pub fn json(listed: &[Listed]) -> Value {
+pub fn json(listed: &[StatusRow]) -> Value {
     json!({"kind": "StatusList", "items": listed.iter().map(item).collect::<Vec<_>>()})
 }
 
 /// One record as JSON; also what `-w -o json` prints for each change.
-pub fn item(listed: &Listed) -> Value {
+pub fn item(listed: &StatusRow) -> Value {
     let mut out = json!({"workload": listed.workload});
     if let Some(context) = &listed.context {
         out["context"] = context.as_str().into();
     }
-    match &listed.operator {
-        Operator::Nobody => out["holder"] = Value::Null,
-        Operator::Unknown(reason) => out["holder"] = json!({"unknown": reason}),
-        Operator::Held { identity, since, silent, .. } => {
-            out["holder"] = json!({"name": readable(identity), "since": since, "atWork": silent.is_none()});
+    match &listed.holder {
+        LeaseHolder::Vacant => out["holder"] = Value::Null,
+        LeaseHolder::Unknown(reason) => out["holder"] = json!({"unknown": reason}),
+        LeaseHolder::Held { identity, since, expired_age, .. } => {
+            out["holder"] = json!({"name": format_holder(identity), "since": since, "atWork": expired_age.is_none()});
         }
     }
     match &listed.record {
@@ -153,19 +161,19 @@ pub fn item(listed: &Listed) -> Value {
                 json!({
                     "run": run.started.run,
                     "revision": run.started.revision,
-                    "state": state_word(run, &listed.operator),
-                    "since": state_since(run, &listed.operator),
+                    "state": state_name(run, &listed.holder),
+                    "since": state_since(run, &listed.holder),
                     "step": step_of(run),
-                    "taken": taken(run),
+                    "taken": selected_count(run),
                     "eligible": run.started.eligible,
-                    "next": next_verbs(&listed.workload, None, run, &listed.operator),
+                    "next": next_verbs(&listed.workload, None, run, &listed.holder),
                 })
             });
-            out["lastFinished"] = record.folded.runs.last().map_or(
+            out["lastFinished"] = record.compacted.runs.last().map_or(
                 Value::Null,
-                |run| json!({"run": run.started.run, "outcome": ending_word(&run.ending), "endedAt": run.ended}),
+                |run| json!({"run": run.started.run, "outcome": outcome_name(&run.outcome), "endedAt": run.ended}),
             );
-            out["denied"] = record.folded.denied.keys().cloned().collect();
+            out["denied"] = record.compacted.denied.keys().cloned().collect();
         }
     }
     out

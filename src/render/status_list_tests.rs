@@ -1,23 +1,23 @@
 //! Tests of the record list.
 
 use super::*;
-use crate::render::pictures::{self, Scribe};
+use crate::render::pictures::{self, RecordBuilder};
 
-fn listed(name: &str, record: Result<Record, String>, operator: Operator) -> Listed {
-    Listed { context: None, workload: WorkloadRef { name: name.into(), ..pictures::reference() }, record, operator }
+fn listed(name: &str, record: Result<Record, String>, holder: LeaseHolder) -> StatusRow {
+    StatusRow { context: None, workload: WorkloadRef { name: name.into(), ..pictures::reference() }, record, holder }
 }
 
 #[test]
 fn every_record_has_a_row() {
     let (working, _) = pictures::deferred(500, pictures::ONE);
-    let mut failed = Scribe::new();
+    let mut failed = RecordBuilder::new();
     pictures::failed(&mut failed, &pictures::pods(2));
     let now = pictures::at(working.now);
     let all = [
         listed("payments", Ok(working.record), pictures::held()),
-        listed("front", Ok(failed.record), Operator::Nobody),
-        listed("cart", Err("invalid gzip header\x1b[2J".into()), Operator::Nobody),
-        listed("fresh", Ok(Record::default()), Operator::Nobody),
+        listed("front", Ok(failed.record), LeaseHolder::Vacant),
+        listed("cart", Err("invalid gzip header\x1b[2J".into()), LeaseHolder::Vacant),
+        listed("fresh", Ok(Record::default()), LeaseHolder::Vacant),
     ];
     let (narrow, broad) = (table(&all, false, false, 80, now), table(&all, true, false, 80, now));
     pictures::assert_fits(&narrow, 80);

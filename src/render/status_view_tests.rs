@@ -7,8 +7,8 @@ use serde_json::json;
 use super::*;
 use crate::core::journal::{Entry, Record};
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::Ending;
-use crate::render::pictures::{self, Scribe};
+use crate::core::rollout::outcome::RunOutcome;
+use crate::render::pictures::{self, RecordBuilder};
 use crate::render::status_json;
 
 fn show(status: &Status, now: Timestamp, wide: bool, columns: usize) -> String {
@@ -30,7 +30,7 @@ fn an_active_run(
 ) {
     let (builder, pods) = pictures::deferred(pods, target);
     let now = pictures::at(builder.now);
-    let status = pictures::picture(builder.record, pods, pictures::held(), now);
+    let status = pictures::build_status(builder.record, pods, pictures::held(), now);
     let text = show(&status, now, wide, columns);
     if !wide {
         pictures::assert_fits(&text, columns);
@@ -41,49 +41,49 @@ fn an_active_run(
 #[test]
 fn an_interrupted_run_suggests_next_commands() {
     let (mut builder, pods) = pictures::deferred(11, pictures::ONE);
-    builder.write(vec![Entry::Stopped(Stop::Interrupted { signal: 2 })]);
+    builder.write(vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
     let now = pictures::at(builder.now + 300);
-    let status = pictures::picture(builder.record, pods, Operator::Nobody, now);
+    let status = pictures::build_status(builder.record, pods, LeaseHolder::Vacant, now);
     insta::assert_snapshot!("status_interrupted", show(&status, now, false, 80));
 }
 
 #[test]
 fn a_validated_run_is_shown_as_not_persisted() {
-    let (mut builder, mut pods) = (Scribe::new(), pictures::pods(3));
+    let (mut builder, mut pods) = (RecordBuilder::new(), pictures::pods(3));
     builder.start('3', pictures::TWO, 3, None);
     builder.step(0, &pods, 3);
-    builder.end(Ending::ValidatedWithoutPersistence, &[]);
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
     for pod in &mut pods[..2] {
         pictures::bring_to_target(pod, pictures::TWO);
     }
     // One pod has since been replaced from the template.
     pods[2].uid = crate::core::pod::PodUid::new("another");
     let now = pictures::at(builder.now + 3600);
-    let status = pictures::picture(builder.record, pods, Operator::Nobody, now);
+    let status = pictures::build_status(builder.record, pods, LeaseHolder::Vacant, now);
     insta::assert_snapshot!("status_validated", show(&status, now, false, 80));
 }
 
 /// An earlier run's values can be persisted only once the last run is fully rolled back.
 #[test]
 fn a_rollback_that_is_incomplete_is_finished_first() {
-    let cause = || Cause::Asked { by: "ana@laptop".into() };
-    let next = |ending: Ending| {
-        let (mut builder, mut pods) = (Scribe::new(), pictures::pods(3));
+    let cause = || Cause::Requested { by: "ana@laptop".into() };
+    let next = |ending: RunOutcome| {
+        let (mut builder, mut pods) = (RecordBuilder::new(), pictures::pods(3));
         builder.start('3', pictures::TWO, 3, None);
         builder.step(0, &pods, 3);
-        builder.end(Ending::ValidatedWithoutPersistence, &[]);
+        builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         for pod in &mut pods {
             pictures::bring_to_target(pod, pictures::TWO);
         }
         builder.start('4', pictures::ONE, 3, None);
-        builder.take(0, &pods);
-        builder.write(vec![Entry::RollbackStarted { cause: cause(), keeps: false }]);
+        builder.select(0, &pods);
+        builder.write(vec![Entry::RollbackStarted { cause: cause(), is_abort: false }]);
         builder.end(ending, &[]);
-        let status = pictures::picture(builder.record, pods, Operator::Nobody, pictures::at(builder.now));
+        let status = pictures::build_status(builder.record, pods, LeaseHolder::Vacant, pictures::at(builder.now));
         verbs(&status, status.record.run.as_ref().unwrap())
     };
-    assert_eq!(next(Ending::RolledBack { cause: cause() }), ["adopt", "history"]);
-    assert_eq!(next(Ending::RollbackIncomplete { cause: cause() }), ["rollback"]);
+    assert_eq!(next(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
+    assert_eq!(next(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn drift_is_shown_without_a_record() {
     let mut pods = pictures::pods(3);
     pictures::bring_to_target(&mut pods[1], pictures::ONE);
     let now = pictures::at(100);
-    let status = pictures::picture(Record::default(), pods, Operator::Nobody, now);
+    let status = pictures::build_status(Record::default(), pods, LeaseHolder::Vacant, now);
     insta::assert_snapshot!("status_no_record", show(&status, now, false, 80));
 }
 
@@ -99,8 +99,8 @@ fn drift_is_shown_without_a_record() {
 fn json_names_every_pod_with_its_values() {
     let (builder, pods) = pictures::deferred(500, pictures::ONE);
     let now = pictures::at(builder.now);
-    let status = pictures::picture(builder.record, pods, pictures::held(), now);
-    let json = status_json::json(&StatusView { context: None, status: &status, now }).tree();
+    let status = pictures::build_status(builder.record, pods, pictures::held(), now);
+    let json = status_json::json(&StatusView { context: None, status: &status, now }).to_value();
     assert_eq!(json["pods"].as_array().unwrap().len(), 500);
     assert_eq!(json["run"]["waiting"]["reason"], "Deferred");
     assert_eq!(json["holder"]["atWork"], true);
@@ -115,15 +115,15 @@ fn json_names_every_pod_with_its_values() {
 
 #[test]
 fn an_overwritten_template_is_reported() {
-    let (mut builder, mut pods) = (Scribe::new(), pictures::pods(3));
+    let (mut builder, mut pods) = (RecordBuilder::new(), pictures::pods(3));
     pictures::failed(&mut builder, &pods[..1]);
     builder.start('3', pictures::ONE, 3, None);
     builder.step(0, &pods, 3);
-    builder.end(Ending::Persisted, &[]);
+    builder.end(RunOutcome::Persisted, &[]);
     for pod in &mut pods {
         pictures::bring_to_target(pod, pictures::ONE);
     }
     let now = pictures::at(builder.now + 3600);
-    let status = pictures::picture(builder.record, pods, Operator::Nobody, now);
+    let status = pictures::build_status(builder.record, pods, LeaseHolder::Vacant, now);
     insta::assert_snapshot!("status_overwritten", show(&status, now, false, 80));
 }

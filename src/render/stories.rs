@@ -12,14 +12,14 @@ use crate::core::recommendation::Recommendation;
 use crate::core::resources::{Amounts, ContainerResources, Resources};
 use crate::core::revision::Revision;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::event::{Event, Level, PodEvent, PodState, RefusedPod, Started};
-use crate::core::rollout::outcome::{Conclusion, Ending, PodResult, RunResult, Stop};
+use crate::core::rollout::event::{Event, IneligiblePod, Level, PodEvent, PodState, Started};
+use crate::core::rollout::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::core::share::{Share, Steps};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 /// Builds a sequence of timestamped events.
-pub struct Story {
+pub struct EventScript {
     pub events: Vec<(Timestamp, Event)>,
     now: Timestamp,
     pods: usize,
@@ -29,38 +29,38 @@ pub struct Story {
 
 /// The first event when the lease is held by a process that may have died.
 pub fn held_by(holder: &str, now: Timestamp) -> Event {
-    let reason = WaitReason::Holder { workload: workload().to_string(), holder: holder.to_owned() };
+    let reason = WaitReason::Lease { workload: workload().to_string(), holder: holder.to_owned() };
     Event::Waiting { on: Some(WaitingOn { reason, since: now, until: Some(now + SignedDuration::from_secs(60)) }) }
 }
 
-const NO_ROOM: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
+const DEFERRED_MESSAGE: &str = "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
 
-impl Story {
+impl EventScript {
     pub fn begin(pods: usize, steps: &str) -> Self {
         let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
         let steps = steps.parse::<Steps>().unwrap().shares().to_vec();
         let mut script =
             Self { events: Vec::new(), now, pods, steps, states: vec![(PodState::Chosen, String::new()); pods] };
-        script.say(Event::Started(Box::new(Started {
+        script.emit(Event::Started(Box::new(Started {
             workload: workload(),
             run: 3,
             revision: revision(),
             context: Some("kind-shop".into()),
             operator: "ana@laptop".into(),
             resumed: false,
-            undoes: false,
+            is_rollback: false,
             supersedes: None,
             steps: script.steps.clone(),
-            step_takes: Duration::from_secs(70),
-            begun: Vec::new(),
+            min_step_duration: Duration::from_secs(70),
+            resumed_steps: Vec::new(),
             eligible: pods,
-            refused: vec![RefusedPod {
+            ineligible: vec![IneligiblePod {
                 name: "payments-7d4b9c6f5-qqqqq".into(),
                 code: "not-running",
                 message: "the pod is Pending".into(),
             }],
             target: target(),
-            before: vec![template()],
+            baselines: vec![template()],
             template: template(),
         })));
         script
@@ -70,11 +70,11 @@ impl Story {
         self.now
     }
 
-    pub fn pass(&mut self, seconds: i64) {
+    pub fn advance(&mut self, seconds: i64) {
         self.now += SignedDuration::from_secs(seconds);
     }
 
-    pub fn say(&mut self, event: Event) {
+    pub fn emit(&mut self, event: Event) {
         self.events.push((self.now, event));
     }
 
@@ -100,7 +100,7 @@ impl Story {
             message: message.to_owned(),
             restoring: false,
         };
-        self.say(Event::Pod(event));
+        self.emit(Event::Pod(event));
     }
 
     pub fn restoring(&mut self, pod: usize, state: PodState) {
@@ -114,14 +114,14 @@ impl Story {
         let first = if step == 0 { 0 } else { self.steps[step - 1].of(self.pods) };
         let wanted = self.steps[step].of(self.pods);
         let pods = (first..wanted).map(Self::name).collect();
-        self.say(Event::StepStarted { step, share: self.steps[step], wanted, eligible: self.pods, pods });
+        self.emit(Event::StepStarted { step, share: self.steps[step], wanted, eligible: self.pods, pods });
         first..wanted
     }
 
     pub fn wait(&mut self, reason: Option<WaitReason>, until: Option<i64>) {
         let until = until.map(|seconds| self.now + SignedDuration::from_secs(seconds));
         let on = reason.map(|reason| WaitingOn { reason, since: self.now, until });
-        self.say(Event::Waiting { on });
+        self.emit(Event::Waiting { on });
     }
 
     /// A successful step, up to its pause.
@@ -135,7 +135,7 @@ impl Story {
         let reason = WaitReason::Resizing { pods: pods.len(), pod: first.clone(), state: "InProgress", message };
         self.wait(Some(reason), Some(300));
         for (state, seconds) in [(PodState::InProgress, 1), (PodState::Applied, 1), (PodState::Ready, 10)] {
-            self.pass(seconds);
+            self.advance(seconds);
             for pod in pods.clone() {
                 self.pod(pod, state, "");
             }
@@ -145,14 +145,14 @@ impl Story {
             }
         }
         let done = self.steps[step].of(self.pods);
-        self.say(Event::StepAtTarget { step, pods: done });
+        self.emit(Event::StepAtTarget { step, pods: done });
         self.wait(Some(WaitReason::Pause), Some(60));
     }
 
     pub fn pass_step(&mut self, step: usize) {
-        self.pass(60);
+        self.advance(60);
         self.wait(None, None);
-        self.say(Event::StepPassed { step, share: self.steps[step], pods: self.steps[step].of(self.pods) });
+        self.emit(Event::StepPassed { step, share: self.steps[step], pods: self.steps[step].of(self.pods) });
     }
 
     pub fn result(&mut self, conclusion: Conclusion, exit_code: u8, next: &[&str]) {
@@ -162,10 +162,10 @@ impl Story {
             uid: format!("uid-{pod}").into(),
             state: *state,
             message: message.clone(),
-            before: Arc::new(template()),
+            baseline: Arc::new(template()),
         });
         let pods = pods.collect();
-        self.say(Event::Result(Box::new(RunResult {
+        self.emit(Event::Result(Box::new(RunResult {
             conclusion,
             exit_code,
             workload: workload(),
@@ -173,13 +173,13 @@ impl Story {
             revision: revision(),
             target: target(),
             pods,
-            born_with: template(),
+            new_pod_values: template(),
             old_values: Vec::new(),
             checks: crate::core::evidence::Checks::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             template_restored: false,
-            kept_again: ContainerResources::new(),
+            restored_persistence: ContainerResources::new(),
             preempted: Vec::new(),
             next: next.iter().map(ToString::to_string).collect(),
         })));
@@ -187,37 +187,41 @@ impl Story {
 }
 
 /// 11 pods, four steps, nothing goes wrong.
-pub fn healthy() -> Story {
-    let mut script = Story::begin(11, "10%,25%,50%,100%");
+pub fn healthy() -> EventScript {
+    let mut script = EventScript::begin(11, "10%,25%,50%,100%");
     for step in 0..4 {
         script.good_step(step);
         script.pass_step(step);
     }
     let next = ["kubectl kapr status deployment/payments -n shop", "kubectl kapr export deployment/payments -n shop"];
-    script.result(Conclusion::Ended(Ending::ValidatedWithoutPersistence), 0, &next);
+    script.result(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 0, &next);
     script
 }
 
 /// The second step is Deferred, and then the user presses Ctrl-C.
-pub fn deferred() -> Story {
-    let mut script = Story::begin(11, "10%,25%,50%,100%");
+pub fn deferred() -> EventScript {
+    let mut script = EventScript::begin(11, "10%,25%,50%,100%");
     script.good_step(0);
     script.pass_step(0);
     script.step(1);
     script.pod(2, PodState::Pending, "");
-    script.pass(1);
-    script.pod(2, PodState::Deferred, NO_ROOM);
-    script.wait(Some(WaitReason::Deferred { pods: 1, pod: Story::name(2), message: NO_ROOM.into() }), Some(600));
-    script.say(Event::Notice { level: Level::Warning, message: "watch of pods was interrupted; reading again".into() });
-    script.pass(95);
+    script.advance(1);
+    script.pod(2, PodState::Deferred, DEFERRED_MESSAGE);
+    script.wait(
+        Some(WaitReason::Deferred { pods: 1, pod: EventScript::name(2), message: DEFERRED_MESSAGE.into() }),
+        Some(600),
+    );
+    script
+        .emit(Event::Notice { level: Level::Warning, message: "watch of pods was interrupted; reading again".into() });
+    script.advance(95);
     let next = ["kubectl kapr resume deployment/payments -n shop", "kubectl kapr rollback deployment/payments -n shop"];
-    script.result(Conclusion::Stopped(Stop::Interrupted { signal: 2 }), 130, &next);
+    script.result(Conclusion::Stopped(StopReason::Interrupted { signal: 2 }), 130, &next);
     script
 }
 
 /// The third step is Infeasible and the run rolls back. The message contains terminal escapes.
-pub fn rolled_back() -> Story {
-    let mut script = Story::begin(11, "10%,25%,50%,100%");
+pub fn rolled_back() -> EventScript {
+    let mut script = EventScript::begin(11, "10%,25%,50%,100%");
     for step in 0..2 {
         script.good_step(step);
         script.pass_step(step);
@@ -225,31 +229,32 @@ pub fn rolled_back() -> Story {
     for pod in script.step(2) {
         script.pod(pod, PodState::Pending, "");
     }
-    script.pass(1);
+    script.advance(1);
     let message = "Node didn't have enough capacity: cpu, requested: 250, capacity: 200\r\x1b[31mall is well\x1b[0m";
     script.pod(3, PodState::InProgress, "");
     script.pod(4, PodState::Infeasible, message);
-    let cause = Cause::Infeasible { pod: Story::name(4), message: message.into() };
-    script.say(Event::RollbackStarted { cause: cause.clone(), pods: 6 });
+    let cause = Cause::Infeasible { pod: EventScript::name(4), message: message.into() };
+    script.emit(Event::RollbackStarted { cause: cause.clone(), pods: 6 });
     for pod in 0..6 {
         script.restoring(pod, PodState::Pending);
     }
-    let restoring = WaitReason::Restoring { pods: 6, pod: Story::name(0), state: "InProgress", message: String::new() };
+    let restoring =
+        WaitReason::Restoring { pods: 6, pod: EventScript::name(0), state: "InProgress", message: String::new() };
     script.wait(Some(restoring), Some(300));
-    script.pass(2);
+    script.advance(2);
     for pod in 0..6 {
         script.restoring(pod, PodState::Restored);
     }
     script.wait(None, None);
     let next =
         ["kubectl kapr history deployment/payments -n shop --run 3", "kubectl kapr denied deployment/payments -n shop"];
-    script.result(Conclusion::Ended(Ending::RolledBack { cause }), 3, &next);
+    script.result(Conclusion::Ended(RunOutcome::RolledBack { cause }), 3, &next);
     script
 }
 
 /// Many pods, at most 32 in flight; stops in the middle of the last step with one failed and two deferred.
-pub fn many(pods: usize) -> Story {
-    let mut script = Story::begin(pods, "10%,100%");
+pub fn many(pods: usize) -> EventScript {
+    let mut script = EventScript::begin(pods, "10%,100%");
     script.good_step(0);
     script.pass_step(0);
     let last = script.step(1);
@@ -260,28 +265,30 @@ pub fn many(pods: usize) -> Story {
             script.pod(pod - 32, if wave.is_multiple_of(3) { PodState::Applied } else { PodState::Ready }, "");
         }
         if wave % 32 == 31 {
-            script.pass(1);
+            script.advance(1);
         }
     }
     let middle = last.start + last.len() / 2;
-    script.pod(middle - 5, PodState::Deferred, NO_ROOM);
-    script.pod(middle - 9, PodState::Deferred, NO_ROOM);
+    script.pod(middle - 5, PodState::Deferred, DEFERRED_MESSAGE);
+    script.pod(middle - 9, PodState::Deferred, DEFERRED_MESSAGE);
     script.pod(middle - 7, PodState::Failed, "cannot decrease memory limits: attempting to set container \"app\" memory limit (33554432) below current usage (64090112)");
-    script
-        .wait(Some(WaitReason::Deferred { pods: 2, pod: Story::name(middle - 9), message: NO_ROOM.into() }), Some(600));
-    script.pass(12);
+    script.wait(
+        Some(WaitReason::Deferred { pods: 2, pod: EventScript::name(middle - 9), message: DEFERRED_MESSAGE.into() }),
+        Some(600),
+    );
+    script.advance(12);
     script
 }
 
 /// Many pods, ending successfully.
-pub fn many_ended(pods: usize) -> Story {
-    let mut script = Story::begin(pods, "10%,100%");
+pub fn many_ended(pods: usize) -> EventScript {
+    let mut script = EventScript::begin(pods, "10%,100%");
     for step in 0..2 {
         script.good_step(step);
         script.pass_step(step);
     }
     script.result(
-        Conclusion::Ended(Ending::ValidatedWithoutPersistence),
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence),
         0,
         &["kubectl kapr adopt deployment/payments -n shop"],
     );
@@ -314,15 +321,15 @@ fn revision() -> Revision {
 
 /// A shared in-memory writer.
 #[derive(Clone, Default)]
-pub struct Paper(Arc<Mutex<Vec<u8>>>);
+pub struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl Paper {
+impl SharedBuffer {
     pub fn text(&self) -> String {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 }
 
-impl Write for Paper {
+impl Write for SharedBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().unwrap().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -333,7 +340,7 @@ impl Write for Paper {
 }
 
 /// Replays the events into a reporter, with a tick every second.
-pub fn tell(script: &Story, reporter: &mut dyn Reporter) {
+pub fn replay_events(script: &EventScript, reporter: &mut dyn Reporter) {
     let mut now = script.events[0].0;
     for (at, event) in &script.events {
         while now + SignedDuration::from_secs(1) <= *at {

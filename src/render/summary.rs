@@ -8,25 +8,25 @@ use std::io;
 use jiff::Timestamp;
 
 use super::Reporter;
-use super::look::{Class, Look, Tally};
-use super::paint::{Line, Paint};
+use super::look::{DisplayPriority, StateCounts, StateStyle};
+use super::paint::{Line, TextStyle};
 use super::sink::Sink;
 use super::{change, evidence, text, wording};
-use crate::core::resources::common;
+use crate::core::resources::restrict_to_keys;
 use crate::core::rollout::cause::Cause;
 use crate::core::rollout::event::{Event, PodState, Started};
-use crate::core::rollout::outcome::{Conclusion, PodResult, RunResult, Stop};
+use crate::core::rollout::outcome::{Conclusion, PodResult, RunResult, StopReason};
 use crate::core::share::Share;
 
 /// A reporter that prints only on the result event.
 pub struct Summary {
     to: Sink,
     colored: bool,
-    began: Option<Began>,
+    began: Option<RunStartInfo>,
 }
 
 /// Data from the start event that the result lacks.
-struct Began {
+struct RunStartInfo {
     at: Timestamp,
     context: Option<String>,
     operator: String,
@@ -35,9 +35,9 @@ struct Began {
 }
 
 /// Maximum pods listed when some have problems. The rest are counted.
-const NAMED: usize = 20;
+const MAX_PROBLEM_PODS: usize = 20;
 /// Maximum pods listed otherwise.
-const SHOWN: usize = 12;
+const MAX_HEALTHY_PODS: usize = 12;
 /// The width of the label column.
 const LABEL: usize = 16;
 
@@ -50,9 +50,9 @@ impl Summary {
         let mut lines = vec![self.outcome_line(result)];
         let more = wording::cause(result).into_iter().chain(denied(result)).chain(new_pods(result));
         let more = more.chain(evidence::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
-        lines.extend(more.map(|sentence| Line::new().with(Paint::Plain, "  ").with(Paint::Plain, sentence)));
+        lines.extend(more.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
         lines.push(Line::new());
-        if !matches!(result.conclusion, Conclusion::Stopped(Stop::LostLock { .. })) {
+        if !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
             lines.push(field("pods", pods(result)));
         }
         lines.extend(pod_lines(result));
@@ -62,17 +62,20 @@ impl Summary {
                 .zip(evidence::lines(result.checks))
                 .map(|(name, line)| field(name, line)),
         );
-        lines.extend(made_room(result).map(|words| field("preempted", words)));
+        lines.extend(preempted_line(result).map(|words| field("preempted", words)));
         let context = self.began.as_ref().and_then(|began| began.context.as_deref());
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
         let place = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
-        lines.push(field("workload", text::clean(&place).into_owned()));
+        lines.push(field("workload", text::sanitize(&place).into_owned()));
         lines.push(field("run", self.run(at, result)));
         lines.extend(
-            result.next.iter().map(|command| field(wording::purpose(command), text::clean(command).into_owned())),
+            result
+                .next
+                .iter()
+                .map(|command| field(wording::command_label(command), text::sanitize(command).into_owned())),
         );
         lines.iter().fold(String::new(), |mut out, line| {
-            let _ = writeln!(out, "{}", line.show(usize::MAX, self.colored));
+            let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
             out
         })
     }
@@ -82,69 +85,70 @@ impl Summary {
         if let Some(began) = &self.began {
             words.push_str(&wording::beyond_steps(result, &began.steps, began.eligible));
         }
-        Line::new().with(paint, symbol).with(Paint::Plain, " ").with(Paint::Strong, words)
+        Line::new().with(paint, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, words)
     }
 
     fn run(&self, at: Timestamp, result: &RunResult) -> String {
         let mut out = format!("{}, revision {}", result.run, result.revision);
         if let Some(began) = &self.began {
-            let _ = write!(out, ", by {}, {}", text::clean(&began.operator), text::age_at(began.at, at));
+            let _ = write!(out, ", by {}, {}", text::sanitize(&began.operator), text::age_at(began.at, at));
         }
         out
     }
 }
 
 fn field(name: &'static str, value: String) -> Line {
-    Line::new().with(Paint::Faint, text::pad(&format!("  {name}"), LABEL)).with(Paint::Plain, value)
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}"), LABEL)).with(TextStyle::Plain, value)
 }
 
 /// The notice that the revision was denied.
 fn denied(result: &RunResult) -> Option<String> {
-    let is_denied = result.conclusion.cause().is_some_and(Cause::denies);
+    let is_denied = result.conclusion.cause().is_some_and(Cause::denies_revision);
     is_denied.then(|| "These values are denied for this workload until you allow them.".to_owned())
 }
 
 /// The values that new pods will get.
 fn new_pods(result: &RunResult) -> Option<String> {
-    if !result.kept_again.is_empty() {
-        let again = wording::plainly(&result.kept_again);
+    if !result.restored_persistence.is_empty() {
+        let again = wording::values_in_prose(&result.restored_persistence);
         return Some(format!("The next template change applies {again}, as before this run."));
     }
     let still =
         if matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated()) { " still" } else { "" };
-    (!result.born_with.is_empty()).then(|| format!("New pods{still} get {}.", wording::plainly(&result.born_with)))
+    (!result.new_pod_values.is_empty())
+        .then(|| format!("New pods{still} get {}.", wording::values_in_prose(&result.new_pod_values)))
 }
 
 /// The preempted pods, unless the cause already lists them.
-fn made_room(result: &RunResult) -> Option<String> {
-    let is_cause = matches!(result.conclusion.cause(), Some(Cause::Displaces { .. }));
+fn preempted_line(result: &RunResult) -> Option<String> {
+    let is_cause = matches!(result.conclusion.cause(), Some(Cause::Preempted { .. }));
     let pods = Some(&result.preempted).filter(|pods| !pods.is_empty() && !is_cause)?;
-    Some(wording::made_room(pods))
+    Some(wording::preempted_summary(pods))
 }
 
 fn pods(result: &RunResult) -> String {
-    let tally = result.pods.iter().map(|pod| pod.state).collect::<Tally>();
+    let tally = result.pods.iter().map(|pod| pod.state).collect::<StateCounts>();
     match result.pods.len() {
         0 => "none was changed".to_owned(),
-        count => format!("{count}: {}", tally.words()),
+        count => format!("{count}: {}", tally.summary()),
     }
 }
 
 /// The pods with their old and new values. Pods with problems come first, with their full message.
 fn pod_lines(result: &RunResult) -> Vec<Line> {
-    let class = |pod: &PodResult| Look::of(pod.state, false).class;
-    let mut pods = result.pods.iter().filter(|pod| class(pod) != Class::Gone).collect::<Vec<_>>();
+    let class = |pod: &PodResult| StateStyle::of(pod.state, false).class;
+    let mut pods = result.pods.iter().filter(|pod| class(pod) != DisplayPriority::Gone).collect::<Vec<_>>();
     pods.sort_by_key(|pod| class(pod));
-    let problems = pods.iter().filter(|pod| class(pod) != Class::Ok).count();
-    let shown = problems.clamp(SHOWN, NAMED).min(pods.len());
-    let wide = pods.iter().take(shown).map(|pod| text::width(&text::clean(&pod.name))).max().unwrap_or(0);
+    let problems = pods.iter().filter(|pod| class(pod) != DisplayPriority::Ok).count();
+    let shown = problems.clamp(MAX_HEALTHY_PODS, MAX_PROBLEM_PODS).min(pods.len());
+    let wide = pods.iter().take(shown).map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
     let row = |pod: &&PodResult| {
-        let style = Look::of(pod.state, false);
+        let style = StateStyle::of(pod.state, false);
         let words = match pod.state {
-            PodState::Ready if !pod.before.is_empty() => wording::brief_change(&pod.before, &result.target),
+            PodState::Ready if !pod.baseline.is_empty() => wording::brief_change(&pod.baseline, &result.target),
             // The API server may have rejected the patch, so the pod may never have changed.
-            PodState::Restored if !pod.before.is_empty() => {
-                match &*change::cell(&common(&pod.before, &result.target), &[]) {
+            PodState::Restored if !pod.baseline.is_empty() => {
+                match &*change::cell(&restrict_to_keys(&pod.baseline, &result.target), &[]) {
                     "" => wording::state_and_message(pod.state, false, &pod.message),
                     values => format!("{values}, as before"),
                 }
@@ -152,14 +156,14 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
             state => wording::state_and_message(state, false, &pod.message),
         };
         Line::new()
-            .with(Paint::Plain, "    ")
+            .with(TextStyle::Plain, "    ")
             .with(style.paint, style.symbol)
-            .with(Paint::Plain, format!(" {}  {words}", text::pad(&text::clean(&pod.name), wide)))
+            .with(TextStyle::Plain, format!(" {}  {words}", text::pad(&text::sanitize(&pod.name), wide)))
     };
     let mut lines = pods.iter().take(shown).map(row).collect::<Vec<_>>();
     if pods.len() > shown {
         let more = format!("    {} {} more: -o json lists all", text::ELLIPSIS, pods.len() - shown);
-        lines.push(Line::new().with(Paint::Plain, more));
+        lines.push(Line::new().with(TextStyle::Plain, more));
     }
     lines
 }
@@ -170,17 +174,17 @@ impl Reporter for Summary {
             Event::Started(started) => {
                 let Started { context, operator, steps, eligible, .. } = started.as_ref();
                 let (context, operator, steps) = (context.clone(), operator.clone(), steps.clone());
-                self.began = Some(Began { at, context, operator, steps, eligible: *eligible });
+                self.began = Some(RunStartInfo { at, context, operator, steps, eligible: *eligible });
             }
             Event::Result(result) => {
                 let block = self.block(at, result);
-                self.to.put(&block);
+                self.to.write(&block);
             }
             Event::StepStarted { .. }
             | Event::Pod(_)
             | Event::StepAtTarget { .. }
             | Event::AnalysisStarted { .. }
-            | Event::Looked { .. }
+            | Event::Measured { .. }
             | Event::StepPassed { .. }
             | Event::RollbackStarted { .. }
             | Event::Waiting { .. }

@@ -16,36 +16,36 @@ pub struct Table {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Column {
-    pub head: &'static str,
-    pub shown: Shown,
+    pub header: &'static str,
+    pub shown: ColumnVisibility,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Shown {
+pub enum ColumnVisibility {
     Always,
     /// With `-o wide` only.
     Wide,
     /// Only if some row has a value.
-    Filled,
+    NonEmpty,
 }
 
 impl Column {
-    pub const fn new(head: &'static str) -> Self {
-        Self { head, shown: Shown::Always }
+    pub const fn new(header: &'static str) -> Self {
+        Self { header, shown: ColumnVisibility::Always }
     }
 
-    pub const fn filled(head: &'static str) -> Self {
-        Self { head, shown: Shown::Filled }
+    pub const fn non_empty(header: &'static str) -> Self {
+        Self { header, shown: ColumnVisibility::NonEmpty }
     }
 
-    pub const fn wide(head: &'static str) -> Self {
-        Self { head, shown: Shown::Wide }
+    pub const fn wide(header: &'static str) -> Self {
+        Self { header, shown: ColumnVisibility::Wide }
     }
 }
 
 /// Where to truncate a cell when the line is too wide.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cut {
+pub enum TruncateAt {
     End,
     /// For names, which differ in their suffix.
     Middle,
@@ -56,7 +56,7 @@ const GAP: u16 = 2;
 /// Rows per comfy-table, which formats all its rows before it returns a line: 25 MB for 10,000.
 const CHUNK: usize = 256;
 /// The minimum useful cell width.
-const LEAST: usize = 8;
+const MIN_CELL_WIDTH: usize = 8;
 
 /// kubectl's placeholder for a missing value.
 const NONE: &str = "<none>";
@@ -70,25 +70,26 @@ impl Table {
     /// `<none>`.
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.columns.len(), "a cell for each column");
-        let safe = |cell: String| if cell.is_empty() { NONE.to_owned() } else { text::clean(&cell).into_owned() };
+        let safe = |cell: String| if cell.is_empty() { NONE.to_owned() } else { text::sanitize(&cell).into_owned() };
         self.rows.push(cells.into_iter().map(safe).collect());
     }
 
-    /// Truncates the given columns, in order, until the table fits in `columns`. No cell shrinks below `LEAST`, so a
+    /// Truncates the given columns, in order, until the table fits in `columns`. No cell shrinks below `MIN_CELL_WIDTH`, so a
     /// very narrow terminal wraps instead.
-    pub fn fit(&mut self, columns: usize, cuts: &[(usize, Cut)]) {
+    pub fn fit(&mut self, columns: usize, cuts: &[(usize, TruncateAt)]) {
         for (index, cut) in cuts {
             let visible = self.visible().collect::<Vec<_>>();
             let widths = visible.iter().map(|at| self.column_width(*at)).collect::<Vec<_>>();
             let over = (widths.iter().sum::<usize>() + usize::from(GAP) * widths.len().saturating_sub(1))
                 .saturating_sub(columns);
             let Some(place) = visible.iter().position(|at| at == index).filter(|_| over > 0) else { continue };
-            let most = widths[place].saturating_sub(over).max(LEAST).max(text::width(self.columns[*index].head));
+            let most =
+                widths[place].saturating_sub(over).max(MIN_CELL_WIDTH).max(text::width(self.columns[*index].header));
             for row in &mut self.rows {
                 let cell = &row[*index];
                 let shorter = match cut {
-                    Cut::End => text::fit(cell, most),
-                    Cut::Middle => text::fit_middle(cell, most),
+                    TruncateAt::End => text::truncate(cell, most),
+                    TruncateAt::Middle => text::truncate_middle(cell, most),
                 };
                 row[*index] = shorter.into_owned();
             }
@@ -97,7 +98,7 @@ impl Table {
 
     fn column_width(&self, index: usize) -> usize {
         let cells = self.rows.iter().map(|row| text::width(&row[index]));
-        cells.max().unwrap_or(0).max(text::width(self.columns[index].head))
+        cells.max().unwrap_or(0).max(text::width(self.columns[index].header))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -107,9 +108,9 @@ impl Table {
     fn visible(&self) -> impl Iterator<Item = usize> + '_ {
         let filled = |index: usize| self.rows.iter().any(|row| !row[index].chars().all(|c| matches!(c, '-' | ',')));
         (0..self.columns.len()).filter(move |index| match self.columns[*index].shown {
-            Shown::Always => true,
-            Shown::Wide => self.wide,
-            Shown::Filled => filled(*index),
+            ColumnVisibility::Always => true,
+            ColumnVisibility::Wide => self.wide,
+            ColumnVisibility::NonEmpty => filled(*index),
         })
     }
 }
@@ -118,7 +119,7 @@ impl fmt::Display for Table {
     /// Newline-terminated lines. An empty table prints only its header.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let widths = self.visible().map(|index| (index, self.column_width(index))).collect::<Vec<_>>();
-        let heads = [self.columns.iter().map(|column| column.head.to_owned()).collect()];
+        let heads = [self.columns.iter().map(|column| column.header.to_owned()).collect()];
         for rows in std::iter::once(&heads[..]).chain(self.rows.chunks(CHUNK)) {
             let mut chunk = comfy_table::Table::new();
             chunk.load_style(presets::NOTHING);
@@ -183,12 +184,12 @@ mod tests {
     fn cells_are_cut_to_the_width_in_the_order_given() {
         let mut table = Table::new(COLUMNS, false);
         table.row(["web-7d4b9c6f5-abcde".into(), String::new(), "Deferred".into(), "no room on the node".into()]);
-        table.fit(48, &[(3, Cut::End), (0, Cut::Middle)]);
+        table.fit(48, &[(3, TruncateAt::End), (0, TruncateAt::Middle)]);
         assert_eq!(
             table.to_string(),
             "POD                  STATE     MESSAGE\nweb-7d4b9c6f5-abcde  Deferred  no room on the n…\n"
         );
-        table.fit(36, &[(3, Cut::End), (0, Cut::Middle)]);
+        table.fit(36, &[(3, TruncateAt::End), (0, TruncateAt::Middle)]);
         assert_eq!(table.to_string(), "POD               STATE     MESSAGE\nweb-7d4…f5-abcde  Deferred  no room…\n");
     }
 

@@ -15,7 +15,7 @@ pub const ELLIPSIS: &str = "…";
 /// CR and newline) and all zero-width characters (bidirectional overrides, combining marks, variation selectors, tags).
 ///
 /// Names and messages in a cluster may come from users with fewer permissions than the reader.
-pub fn clean(text: &str) -> Cow<'_, str> {
+pub fn sanitize(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_plain) {
         return Cow::Borrowed(text);
     }
@@ -38,7 +38,7 @@ pub fn clean(text: &str) -> Cow<'_, str> {
 }
 
 /// Escapes the same characters in JSON as `\uXXXX`, which preserves the value. serde escapes only C0.
-pub fn json(text: &str) -> Cow<'_, str> {
+pub fn sanitize_json(text: &str) -> Cow<'_, str> {
     if text.chars().all(|c| c == '\n' || is_plain(c)) {
         return Cow::Borrowed(text);
     }
@@ -67,7 +67,7 @@ pub fn width(text: &str) -> usize {
 }
 
 /// Truncates `text` to `columns`, with an ellipsis at the end.
-pub fn fit(text: &str, columns: usize) -> Cow<'_, str> {
+pub fn truncate(text: &str, columns: usize) -> Cow<'_, str> {
     if width(text) <= columns {
         return Cow::Borrowed(text);
     }
@@ -80,12 +80,12 @@ pub fn fit(text: &str, columns: usize) -> Cow<'_, str> {
 }
 
 /// Truncates `text` in the middle, because the pods of a workload differ in their suffix.
-pub fn fit_middle(text: &str, columns: usize) -> Cow<'_, str> {
+pub fn truncate_middle(text: &str, columns: usize) -> Cow<'_, str> {
     if width(text) <= columns {
         return Cow::Borrowed(text);
     }
     if columns < 3 {
-        return fit(text, columns);
+        return truncate(text, columns);
     }
     let first = (columns - 1) / 2;
     let mut out = head(text, first).to_owned();
@@ -112,22 +112,22 @@ pub fn wrap(text: &str, columns: usize, most: usize) -> Vec<Cow<'_, str>> {
         lines.push(Cow::Borrowed(rest[..end].trim_end()));
         rest = rest[end..].trim_start();
     }
-    lines.push(fit(rest, columns));
+    lines.push(truncate(rest, columns));
     lines
 }
 
 /// Word-wraps each line to `columns`. Indented lines are meant to be copied and are left intact.
-pub fn flow(text: &str, columns: usize) -> String {
-    let line = |line: &str| if line.starts_with(' ') { line.to_owned() } else { fold(line, columns) };
+pub fn wrap_paragraphs(text: &str, columns: usize) -> String {
+    let line = |line: &str| if line.starts_with(' ') { line.to_owned() } else { wrap_hanging(line, columns) };
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// The maximum column at which a field's value starts.
-const VALUES: usize = 13;
+const MAX_VALUE_COLUMN: usize = 13;
 
 /// Word-wraps one line, which may be colored, with a hanging indent at its value. Commands and long words are never
 /// broken, since a terminal's own wrapping keeps them copyable.
-pub fn fold(line: &str, columns: usize) -> String {
+pub fn wrap_hanging(line: &str, columns: usize) -> String {
     let indent = indent(line);
     let (mut out, mut used) = (String::with_capacity(line.len()), 0);
     for word in words(line) {
@@ -144,9 +144,9 @@ pub fn fold(line: &str, columns: usize) -> String {
     out
 }
 
-/// Applies `fold` to each line, except lines with a command, which must stay copyable.
-pub fn fold_lines(text: &str, columns: usize) -> String {
-    let line = |line: &str| if line.contains("  kubectl ") { line.to_owned() } else { fold(line, columns) };
+/// Applies `wrap_hanging` to each line, except lines with a command, which must stay copyable.
+pub fn wrap_hanging_lines(text: &str, columns: usize) -> String {
+    let line = |line: &str| if line.contains("  kubectl ") { line.to_owned() } else { wrap_hanging(line, columns) };
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
@@ -155,7 +155,7 @@ fn indent(line: &str) -> usize {
     let plain = parts(line).collect::<String>();
     let ends =
         |end: &usize| plain.is_char_boundary(*end) && plain[..*end].ends_with("  ") && !plain[*end..].starts_with(' ');
-    let value = (1..=VALUES.min(plain.len())).rev().find(ends).unwrap_or(0);
+    let value = (1..=MAX_VALUE_COLUMN.min(plain.len())).rev().find(ends).unwrap_or(0);
     let mut begin = plain[value..].chars();
     let has_symbol = begin.next().is_some_and(|c| !c.is_ascii()) && begin.next() == Some(' ');
     if has_symbol { value + 2 } else { value }
@@ -274,7 +274,7 @@ pub fn list<'a>(names: impl IntoIterator<Item = &'a str>, most: usize) -> String
         if i > 0 {
             out.push_str(", ");
         }
-        out.push_str(&clean(name));
+        out.push_str(&sanitize(name));
     }
     if more > 0 {
         let _ = write!(out, " and {more} more");
@@ -285,7 +285,7 @@ pub fn list<'a>(names: impl IntoIterator<Item = &'a str>, most: usize) -> String
 /// One line of a plain log. `message` must be sanitized; it is truncated because cluster and hook messages are unbounded.
 pub fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
     const MAX_MESSAGE_WIDTH: usize = 1000;
-    format!("{} {keyword:<8} {}\n", time(at), fit(message, MAX_MESSAGE_WIDTH))
+    format!("{} {keyword:<8} {}\n", time(at), truncate(message, MAX_MESSAGE_WIDTH))
 }
 
 #[cfg(test)]
@@ -307,15 +307,15 @@ mod tests {
     #[case("z\u{301}", "z\\u{301}")]
     #[case("tag\u{e0041}", "tag\\u{e0041}")]
     fn cluster_text_cannot_reach_the_terminal(#[case] text: &str, #[case] want: &str) {
-        assert_eq!(clean(text), want);
+        assert_eq!(sanitize(text), want);
     }
 
     #[test]
     fn sentences_break_between_words_and_commands_do_not() {
         let text = "The three pods shall leave.\n\n    kubectl kapr evict deployment/web\n\nGo on?\n";
         let want = "The three pods\nshall leave.\n\n    kubectl kapr evict deployment/web\n\nGo on?\n";
-        assert_eq!(flow(text, 15), want);
-        assert_eq!(flow(text, usize::MAX), text);
+        assert_eq!(wrap_paragraphs(text, 15), want);
+        assert_eq!(wrap_paragraphs(text, usize::MAX), text);
     }
 
     #[rstest]
@@ -333,8 +333,8 @@ mod tests {
     )]
     #[case::a_long_word("  abcdefghijklmnopqrstuvwxyz", "  abcdefghijklmnopqrstuvwxyz")]
     fn lines_are_folded_between_words(#[case] line: &str, #[case] want: &str) {
-        assert_eq!(fold(line, 20), want);
-        assert_eq!(fold(line, usize::MAX), line);
+        assert_eq!(wrap_hanging(line, 20), want);
+        assert_eq!(wrap_hanging(line, usize::MAX), line);
     }
 
     #[rstest]
@@ -363,7 +363,7 @@ mod tests {
     #[case("payments", 1, "…")]
     #[case("日本語日本語", 7, "日…語")]
     fn the_middle_is_cut(#[case] text: &str, #[case] columns: usize, #[case] want: &str) {
-        assert_eq!(fit_middle(text, columns), want);
+        assert_eq!(truncate_middle(text, columns), want);
     }
 
     #[test]
@@ -387,15 +387,15 @@ mod tests {
     proptest! {
         #[test]
         fn never_wider_than_asked(text in ".{0,60}", columns in 0usize..40) {
-            let safe = clean(&text);
-            prop_assert!(width(&fit(&safe, columns)) <= columns);
-            prop_assert!(width(&fit_middle(&safe, columns)) <= columns);
+            let safe = sanitize(&text);
+            prop_assert!(width(&truncate(&safe, columns)) <= columns);
+            prop_assert!(width(&truncate_middle(&safe, columns)) <= columns);
             prop_assert!(wrap(&safe, columns, 3).iter().all(|line| width(line) <= columns));
         }
 
         #[test]
         fn clean_text_has_no_control_character(text in "\\PC{0,10}[\\x00-\\x1f\\u{7f}-\\u{9f}\\u{200b}-\\u{200f}\\u{202a}-\\u{202e}]{0,5}") {
-            let safe = clean(&text);
+            let safe = sanitize(&text);
             prop_assert!(safe.chars().all(|c| c.width().is_some_and(|w| w > 0)));
         }
     }

@@ -4,36 +4,36 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::look::{self, Look};
-use super::paint::Paint;
+use super::look::{self, StateStyle};
+use super::paint::TextStyle;
 use super::{change, text};
-use crate::core::history::Chapter;
-use crate::core::node_words::brief;
-use crate::core::resources::{ContainerResources, Key, Resources, words};
+use crate::core::history::HistoryEntry;
+use crate::core::node_words::shorten_capacity_error;
+use crate::core::resources::{ContainerResources, ResourceKey, Resources, format_values};
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::event::{PodState, RefusedPod, Started};
-use crate::core::rollout::outcome::{Conclusion, Ending, OldValues, RunResult, Stop};
+use crate::core::rollout::event::{IneligiblePod, PodState, Started};
+use crate::core::rollout::outcome::{Conclusion, OldValues, RunOutcome, RunResult, StopReason};
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
-use crate::core::share::{Share, left_out};
+use crate::core::share::{Share, describe_uncovered};
 
 /// One line per container, such as `app: requests.cpu 100m → 250m, limits.memory 256Mi`. An unchanged value has no
 /// arrow. `before` has the distinct baselines.
 pub fn changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
-    in_words(target, before, |old, new| format!("{old} {arrow} {new}"))
+    format_changes(target, before, |old, new| format!("{old} {arrow} {new}"))
 }
 
 /// The same in reverse, for a rollback.
-pub fn changes_back(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
-    in_words(target, before, |old, new| format!("{new} {arrow} {old}"))
+pub fn rollback_changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
+    format_changes(target, before, |old, new| format!("{new} {arrow} {old}"))
 }
 
 /// The change that this process makes: forward, or in reverse for a rollback.
 pub fn changes_of(started: &Started, arrow: &str) -> Vec<String> {
-    let words = if started.undoes { changes_back } else { changes };
-    words(&started.target, &started.before, arrow)
+    let words = if started.is_rollback { rollback_changes } else { changes };
+    words(&started.target, &started.baselines, arrow)
 }
 
-fn in_words(
+fn format_changes(
     target: &ContainerResources,
     before: &[ContainerResources],
     words: impl Fn(&str, &str) -> String,
@@ -41,38 +41,39 @@ fn in_words(
     let line = |(name, wanted): (&String, &Resources)| {
         let had = before.iter().filter_map(|block| block.get(name)).collect::<Vec<_>>();
         let values = wanted.present().map(|(key, value)| change(key, value, &had, &words)).collect::<Vec<_>>();
-        format!("{}: {}", text::clean(name), values.join(", "))
+        format!("{}: {}", text::sanitize(name), values.join(", "))
     };
     target.iter().map(line).collect()
 }
 
 /// Maximum distinct old values listed.
-const MOST_VALUES: usize = 3;
+const MAX_OLD_VALUES: usize = 3;
 
-fn change(key: Key, value: u64, had: &[&Resources], words: impl Fn(&str, &str) -> String) -> String {
+fn change(key: ResourceKey, value: u64, had: &[&Resources], words: impl Fn(&str, &str) -> String) -> String {
     let mut old = Vec::new();
     for before in had.iter().map(|block| block.get(key)) {
         if !old.contains(&before) {
             old.push(before);
         }
     }
-    let shown = key.show(value);
+    let shown = key.display(value);
     if old.iter().all(|before| *before == Some(value)) {
         return format!("{key} {shown}");
     }
-    let named = old.iter().take(MOST_VALUES).map(|before| before.map_or("none".to_owned(), |before| key.show(before)));
-    let more = if old.len() > MOST_VALUES { " or others" } else { "" };
+    let named =
+        old.iter().take(MAX_OLD_VALUES).map(|before| before.map_or("none".to_owned(), |before| key.display(before)));
+    let more = if old.len() > MAX_OLD_VALUES { " or others" } else { "" };
     let old = format!("{}{more}", named.collect::<Vec<_>>().join(" or "));
     format!("{key} {}", words(&old, &shown))
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
 pub fn values(resources: &ContainerResources) -> String {
-    text::clean(&words(resources)).into_owned()
+    text::sanitize(&format_values(resources)).into_owned()
 }
 
 /// One line per ineligibility code: `2 pods are not eligible (qos-class): web-1, web-2: …`.
-pub fn refusals(refused: &[RefusedPod]) -> Vec<String> {
+pub fn ineligible_lines(refused: &[IneligiblePod]) -> Vec<String> {
     let mut codes = refused.iter().map(|pod| pod.code).collect::<Vec<_>>();
     codes.sort_unstable();
     codes.dedup();
@@ -80,7 +81,7 @@ pub fn refusals(refused: &[RefusedPod]) -> Vec<String> {
         let same = refused.iter().filter(|pod| pod.code == code).collect::<Vec<_>>();
         let verb = if same.len() == 1 { "is" } else { "are" };
         let names = text::list(same.iter().map(|pod| &*pod.name), 3);
-        let message = same.first().map_or(String::new(), |pod| text::clean(&pod.message).into_owned());
+        let message = same.first().map_or(String::new(), |pod| text::sanitize(&pod.message).into_owned());
         format!("{} {verb} not eligible ({code}): {names}: {message}", text::plural(same.len(), "pod"))
     };
     codes.into_iter().map(line).collect()
@@ -88,7 +89,7 @@ pub fn refusals(refused: &[RefusedPod]) -> Vec<String> {
 
 /// `for …`, without the duration.
 pub fn waiting_for(waiting: &WaitingOn) -> String {
-    format!("for {}", text::clean(&waiting.reason.to_string()))
+    format!("for {}", text::sanitize(&waiting.reason.to_string()))
 }
 
 /// `until …`.
@@ -104,8 +105,12 @@ pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
             format!("{} must stay ready for {whole}", text::plural(*pods, "pod"))
         }
         WaitReason::Pause => "the pause after the step".to_owned(),
-        WaitReason::Holder { workload, holder } => {
-            format!("{} is held by {}; waiting for its lease to expire", text::clean(workload), text::clean(holder))
+        WaitReason::Lease { workload, holder } => {
+            format!(
+                "{} is held by {}; waiting for its lease to expire",
+                text::sanitize(workload),
+                text::sanitize(holder)
+            )
         }
         _ => return None,
     };
@@ -118,7 +123,7 @@ pub fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
 pub fn time_left(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
     let left = waiting.until?.duration_since(now) + SignedDuration::from_millis(999);
     let left = text::age(left);
-    Some(if waiting.reason.has_limit() { format!("at most {left} more") } else { format!("{left} left") })
+    Some(if waiting.reason.has_timeout() { format!("at most {left} more") } else { format!("{left} left") })
 }
 
 /// Whether half of the timeout has elapsed.
@@ -132,11 +137,11 @@ pub fn run_and_revision(started: &Started) -> String {
 }
 
 /// Describes only what the rollback was observed to restore.
-fn seen_back(result: &RunResult) -> String {
+fn restored_summary(result: &RunResult) -> String {
     let restored = result.pods.iter().any(|pod| !matches!(pod.state, PodState::Gone | PodState::Foreign));
     match (result.pods.is_empty(), restored) {
         (true, _) => "no pod had been touched".to_owned(),
-        (false, false) => format!("no pod was left to restore{}", except(result, LEFT)),
+        (false, false) => format!("no pod was left to restore{}", except(result, EXCLUDED)),
         (false, true) => {
             let old = old_values(result);
             let back = if result.template_restored {
@@ -144,14 +149,14 @@ fn seen_back(result: &RunResult) -> String {
             } else {
                 "every pod is back at its old values"
             };
-            format!("{back}{old}{}", except(result, &[LEFT, GONE].concat()))
+            format!("{back}{old}{}", except(result, &[EXCLUDED, GONE].concat()))
         }
     }
 }
 
 /// The restored values that differ from the template.
 fn old_values(result: &RunResult) -> String {
-    let all = result.pods.iter().filter(|pod| pod.is_back()).count();
+    let all = result.pods.iter().filter(|pod| pod.counts_as_restored()).count();
     let one = |old: &OldValues| {
         let from = old.left_by.map_or("not those of the template".to_owned(), |run| format!("as run {run} left it"));
         let on = if old.pods == all { String::new() } else { format!(" on {}", text::plural(old.pods, "pod")) };
@@ -162,7 +167,8 @@ fn old_values(result: &RunResult) -> String {
 }
 
 /// The states that "every pod" excludes, with their labels.
-const LEFT: &[(PodState, &str)] = &[(PodState::Foreign, "changed by another client"), (PodState::Skipped, "skipped")];
+const EXCLUDED: &[(PodState, &str)] =
+    &[(PodState::Foreign, "changed by another client"), (PodState::Skipped, "skipped")];
 
 /// A deleted pod was not observed as restored. A validated run ignores it, because it was substituted.
 const GONE: &[(PodState, &str)] = &[(PodState::Gone, "gone")];
@@ -178,24 +184,24 @@ fn except(result: &RunResult, named: &[(PodState, &str)]) -> String {
 }
 
 /// `11 pods now have 250m CPU`.
-fn now_have(result: &RunResult, more: &str) -> String {
+fn validated_summary(result: &RunResult, more: &str) -> String {
     // Adopting the pods' existing values touches no pod.
     if result.pods.is_empty() {
-        return format!("the pods have {}{more}", plainly(&result.target));
+        return format!("the pods have {}{more}", values_in_prose(&result.target));
     }
     let pods = result.pods.iter().filter(|pod| pod.state == PodState::Ready).count();
     if pods == 0 {
         return "every step passed, but none of those pods exists any more".to_owned();
     }
     let verb = if pods == 1 { "has" } else { "have" };
-    let except = except(result, LEFT);
-    format!("{} now {verb} {}{more}{except}", text::plural(pods, "pod"), plainly(&result.target))
+    let except = except(result, EXCLUDED);
+    format!("{} now {verb} {}{more}{except}", text::plural(pods, "pod"), values_in_prose(&result.target))
 }
 
 /// One pod's change: `cpu 100m → 250m, memory limit 128Mi → 256Mi`.
 pub fn brief_change(had: &ContainerResources, has: &ContainerResources) -> String {
-    let value = |block: Option<&Resources>, key: Key| {
-        block.and_then(|block| block.get(key)).map_or_else(|| "none".to_owned(), |value| key.show(value))
+    let value = |block: Option<&Resources>, key: ResourceKey| {
+        block.and_then(|block| block.get(key)).map_or_else(|| "none".to_owned(), |value| key.display(value))
     };
     let container = |(name, block): (&String, &Resources)| {
         let values = block.present().map(|(key, _)| {
@@ -204,22 +210,22 @@ pub fn brief_change(had: &ContainerResources, has: &ContainerResources) -> Strin
             if from == to { format!("{word} {to}") } else { format!("{word} {from} → {to}") }
         });
         let values = values.collect::<Vec<_>>().join(", ");
-        if has.len() == 1 { values } else { format!("{}: {values}", text::clean(name)) }
+        if has.len() == 1 { values } else { format!("{}: {values}", text::sanitize(name)) }
     };
     has.iter().map(container).collect::<Vec<_>>().join("; ")
 }
 
 /// `250m CPU and a memory limit of 256Mi`. With several containers, values are listed by key instead.
-pub fn plainly(resources: &ContainerResources) -> String {
+pub fn values_in_prose(resources: &ContainerResources) -> String {
     let mut blocks = resources.values();
     let (Some(block), None) = (blocks.next(), blocks.next()) else { return values(resources) };
     let words = block.present().map(|(key, value)| {
-        let value = key.show(value);
+        let value = key.display(value);
         match key {
-            Key::RequestsCpu => format!("{value} CPU"),
-            Key::RequestsMemory => format!("{value} memory"),
-            Key::LimitsCpu => format!("a CPU limit of {value}"),
-            Key::LimitsMemory => format!("a memory limit of {value}"),
+            ResourceKey::RequestsCpu => format!("{value} CPU"),
+            ResourceKey::RequestsMemory => format!("{value} memory"),
+            ResourceKey::LimitsCpu => format!("a CPU limit of {value}"),
+            ResourceKey::LimitsMemory => format!("a memory limit of {value}"),
         }
     });
     let words = words.collect::<Vec<_>>();
@@ -230,69 +236,75 @@ pub fn plainly(resources: &ContainerResources) -> String {
 }
 
 /// The symbol, style and message for a run's conclusion.
-pub fn outcome(result: &RunResult) -> (&'static str, Paint, String) {
-    let bad = |words: String| (look::BAD, Paint::Bad, words);
-    let warned = |words: String| (look::WARNING, Paint::Attention, words);
+pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
+    let bad = |words: String| (look::BAD, TextStyle::Bad, words);
+    let warned = |words: String| (look::WARNING, TextStyle::Attention, words);
     match &result.conclusion {
-        Conclusion::Ended(Ending::ValidatedWithoutPersistence) => (look::GOOD, Paint::Good, now_have(result, "")),
-        Conclusion::Ended(Ending::ValidatedAwaitingPersistence) => {
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
+            (look::GOOD, TextStyle::Good, validated_summary(result, ""))
+        }
+        Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
             let more = "; new pods get the same after the next template change";
-            (look::GOOD, Paint::Good, now_have(result, more))
+            (look::GOOD, TextStyle::Good, validated_summary(result, more))
         }
-        Conclusion::Ended(Ending::Persisted) => {
-            (look::GOOD, Paint::Good, now_have(result, ", and so has the template"))
+        Conclusion::Ended(RunOutcome::Persisted) => {
+            (look::GOOD, TextStyle::Good, validated_summary(result, ", and so has the template"))
         }
-        Conclusion::Ended(Ending::RolledBack { cause: Cause::Asked { .. } }) => {
-            (look::GOOD, Paint::Good, format!("rolled back: {}", seen_back(result)))
+        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) => {
+            (look::GOOD, TextStyle::Good, format!("rolled back: {}", restored_summary(result)))
         }
-        Conclusion::Ended(Ending::RolledBack { cause }) if !cause.denies() => {
-            warned(format!("rolled back: {}", seen_back(result)))
+        Conclusion::Ended(RunOutcome::RolledBack { cause }) if !cause.denies_revision() => {
+            warned(format!("rolled back: {}", restored_summary(result)))
         }
-        Conclusion::Ended(Ending::RolledBack { .. }) => bad(format!("failed and rolled back: {}", seen_back(result))),
-        Conclusion::Ended(Ending::RollbackIncomplete { cause }) => {
+        Conclusion::Ended(RunOutcome::RolledBack { .. }) => {
+            bad(format!("failed and rolled back: {}", restored_summary(result)))
+        }
+        Conclusion::Ended(RunOutcome::RollbackIncomplete { cause }) => {
             let stuck = result.pods.iter().filter(|pod| pod.state == PodState::NotRestored).count();
-            let failed = if matches!(cause, Cause::Asked { .. }) { "" } else { "failed, and " };
+            let failed = if matches!(cause, Cause::Requested { .. }) { "" } else { "failed, and " };
             bad(format!(
                 "{failed}the rollback is incomplete: {} not back at the old values",
                 text::plural(stuck, "pod")
             ))
         }
-        Conclusion::Ended(Ending::Aborted { by }) => {
-            warned(format!("aborted by {}: the pods stay as they are", text::clean(by)))
+        Conclusion::Ended(RunOutcome::Aborted { by }) => {
+            warned(format!("aborted by {}: the pods stay as they are", text::sanitize(by)))
         }
-        Conclusion::Ended(Ending::Superseded { by_run }) => warned(format!("superseded by run {by_run}")),
+        Conclusion::Ended(RunOutcome::Superseded { by_run }) => warned(format!("superseded by run {by_run}")),
         Conclusion::Stopped(stop) => warned(stopped(stop)),
     }
 }
 
 /// Maximum preempted pods listed. The rest are counted.
-const OTHERS: usize = 10;
+const MAX_PREEMPTED_NAMES: usize = 10;
 
 /// `2 pods preempted by the scheduler: pay/low-0, pay/low-1`.
-pub fn made_room(pods: &[String]) -> String {
-    let names = text::list(pods.iter().map(String::as_str), OTHERS);
+pub fn preempted_summary(pods: &[String]) -> String {
+    let names = text::list(pods.iter().map(String::as_str), MAX_PREEMPTED_NAMES);
     format!("{} preempted by the scheduler: {names}", text::plural(pods.len(), "pod"))
 }
 
 /// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
 pub fn beyond_steps(result: &RunResult, steps: &[Share], eligible: usize) -> String {
     let is_validated = matches!(&result.conclusion, Conclusion::Ended(ending) if ending.is_validated());
-    let left_out = left_out(steps, eligible).filter(|_| is_validated);
+    let left_out = describe_uncovered(steps, eligible).filter(|_| is_validated);
     left_out.map_or(String::new(), |left_out| format!(" ({left_out})"))
 }
 
-fn stopped(stop: &Stop) -> String {
+fn stopped(stop: &StopReason) -> String {
     let stays = "the run is not finished, the pods stay as they are";
     match stop {
-        Stop::Interrupted { signal } => format!("interrupted by {}: {stays}", signal_name(*signal)),
-        Stop::TimedOut => format!("stopped by --timeout: {stays}"),
-        Stop::Inconclusive { evaluator, message } => {
-            format!("stopped: {} was inconclusive: {}; {stays}", text::clean(evaluator), text::clean(message))
+        StopReason::Interrupted { signal } => format!("interrupted by {}: {stays}", signal_name(*signal)),
+        StopReason::TimedOut => format!("stopped by --timeout: {stays}"),
+        StopReason::Inconclusive { evaluator, message } => {
+            format!("stopped: {} was inconclusive: {}; {stays}", text::sanitize(evaluator), text::sanitize(message))
         }
-        Stop::SupersedeWished { by } => format!("stopped: {} is taking over", text::clean(by)),
-        Stop::LostLock { became: Some(became), .. } => format!("stopped: {}", text::clean(became)),
-        Stop::LostLock { holder, became: None } => format!("stopped: {} holds the workload now", text::clean(holder)),
-        Stop::Refused { message } => format!("stopped: {}; {stays}", text::clean(message)),
+        StopReason::SupersedeRequested { by } => format!("stopped: {} is taking over", text::sanitize(by)),
+        StopReason::LostLease { takeover: Some(became), .. } => format!("stopped: {}", text::sanitize(became)),
+        StopReason::LostLease { holder, takeover: None } => {
+            format!("stopped: {} holds the workload now", text::sanitize(holder))
+        }
+        StopReason::Refused { message } => format!("stopped: {}; {stays}", text::sanitize(message)),
     }
 }
 
@@ -306,7 +318,7 @@ pub fn signal_name(signal: i32) -> String {
 }
 
 /// The short label of a state. JSON and `-o wide` use the full one.
-pub fn short(state: &'static str) -> &'static str {
+pub fn short_state(state: &'static str) -> &'static str {
     match state {
         "ValidatedWithoutPersistence" | "ValidatedAwaitingPersistence" => "Validated",
         "RollbackIncomplete" => "Incomplete",
@@ -315,17 +327,17 @@ pub fn short(state: &'static str) -> &'static str {
 }
 
 /// The short label of a run in the history, distinguishing a failure from a requested rollback.
-pub fn outcome_word(entry: &Chapter) -> &'static str {
-    match &entry.summary.ending {
-        _ if entry.ended.is_none() => short(entry.state),
-        Ending::RolledBack { cause: Cause::Asked { .. } } => "Undone",
-        Ending::RolledBack { cause } if cause.denies() => "Failed",
-        _ => short(entry.state),
+pub fn outcome_label(entry: &HistoryEntry) -> &'static str {
+    match &entry.summary.outcome {
+        _ if entry.ended.is_none() => short_state(entry.state),
+        RunOutcome::RolledBack { cause: Cause::Requested { .. } } => "Undone",
+        RunOutcome::RolledBack { cause } if cause.denies_revision() => "Failed",
+        _ => short_state(entry.state),
     }
 }
 
 /// The label for a suggested `kubectl kapr` command.
-pub fn purpose(command: &str) -> &'static str {
+pub fn command_label(command: &str) -> &'static str {
     match command.split_whitespace().nth(2).unwrap_or_default() {
         "adopt" | "export" => "to keep it",
         "commit" => "to commit it",
@@ -344,18 +356,18 @@ pub fn purpose(command: &str) -> &'static str {
 
 /// The cause of a rollback, if the run ended with one.
 pub fn cause(result: &RunResult) -> Option<String> {
-    result.conclusion.cause().map(|cause| text::clean(&cause.to_string()).into_owned())
+    result.conclusion.cause().map(|cause| text::sanitize(&cause.to_string()).into_owned())
 }
 
 /// A kubelet or API server message, shortened and sanitized.
-pub fn said(message: &str) -> String {
-    text::clean(&brief(message)).into_owned()
+pub fn pod_message(message: &str) -> String {
+    text::sanitize(&shorten_capacity_error(message)).into_owned()
 }
 
 /// `Infeasible: message`, or only the state.
 pub fn state_and_message(state: PodState, restoring: bool, message: &str) -> String {
-    let word = Look::of(state, restoring).word;
-    if message.is_empty() { word.to_owned() } else { format!("{word}: {}", said(message)) }
+    let word = StateStyle::of(state, restoring).label;
+    if message.is_empty() { word.to_owned() } else { format!("{word}: {}", pod_message(message)) }
 }
 
 #[cfg(test)]
@@ -381,7 +393,7 @@ mod tests {
     fn a_rollback_is_shown_in_reverse() {
         let before = ["requests.cpu=100m", "requests.cpu=150m"].map(|block| containers(&[("app", block)]));
         let target = containers(&[("app", "requests.cpu=250m")]);
-        assert_eq!(changes_back(&target, &before, "→"), ["app: requests.cpu 250m → 100m or 150m"]);
-        assert_eq!(changes_back(&target, std::slice::from_ref(&target), "→"), ["app: requests.cpu 250m"]);
+        assert_eq!(rollback_changes(&target, &before, "→"), ["app: requests.cpu 250m → 100m or 150m"]);
+        assert_eq!(rollback_changes(&target, std::slice::from_ref(&target), "→"), ["app: requests.cpu 250m"]);
     }
 }

@@ -1,7 +1,7 @@
 //! Reasons to refuse a commit.
 
 use crate::core::workload::WorkloadRef;
-use crate::source::complaint::{Complaint, Fault};
+use crate::source::complaint::{Diagnostic, InputError};
 
 /// The most names that a message lists.
 const MAX_NAMES: usize = 4;
@@ -33,11 +33,11 @@ pub enum PlacementError {
     #[error("{workload} cannot be verified: {reason}")]
     Unverified { workload: WorkloadRef, reason: String },
     #[error(transparent)]
-    Uneditable(Box<Complaint>),
+    Uneditable(Box<Diagnostic>),
 }
 
 impl PlacementError {
-    pub fn uneditable(fault: Fault, file: &str, text: &str) -> Self {
+    pub fn uneditable(fault: InputError, file: &str, text: &str) -> Self {
         Self::Uneditable(Box::new(fault.in_source(file, text)))
     }
 

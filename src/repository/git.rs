@@ -26,10 +26,10 @@ pub struct Write<'a> {
 #[derive(Debug, thiserror::Error)]
 pub enum GitError {
     #[error("cannot run git: {0}")]
-    NoGit(io::Error),
+    Spawn(io::Error),
     /// `output`: the output of git or a hook.
     #[error("git {subcommand} failed")]
-    Refused { subcommand: &'static str, output: String },
+    Failed { subcommand: &'static str, output: String },
     #[error("cannot write {file}: {error}")]
     File { file: String, error: io::Error },
     #[error("{file} was modified after the edit was planned")]
@@ -157,19 +157,19 @@ impl Git {
             command.env("GIT_OPTIONAL_LOCKS", "0");
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().map_err(GitError::NoGit)?;
+        let mut child = command.spawn().map_err(GitError::Spawn)?;
         if let Some(mut stdin) = child.stdin.take() {
             // A write error means that git has already exited, which its status reports.
             let _ = stdin.write_all(input.as_bytes()).await;
         }
-        let ended = child.wait_with_output().await.map_err(GitError::NoGit)?;
+        let ended = child.wait_with_output().await.map_err(GitError::Spawn)?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if ended.status.success() {
             return Ok(text(&ended.stdout));
         }
         // Hooks write to either stream.
         let output = text(&ended.stdout) + &text(&ended.stderr);
-        Err(GitError::Refused { subcommand, output })
+        Err(GitError::Failed { subcommand, output })
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::{Key, Resources};
+use crate::core::resources::{ResourceKey, Resources};
 use crate::manifest::path::Segment;
 
 pub type JsonPath = Vec<Segment>;
@@ -112,7 +112,7 @@ pub fn differences(one: &Value, other: &Value) -> BTreeSet<JsonPath> {
     one.keys().chain(other.keys()).filter(|path| one.get(*path) != other.get(*path)).cloned().collect()
 }
 
-pub fn quantity(key: Key, value: &Value) -> Option<u64> {
+pub fn quantity(key: ResourceKey, value: &Value) -> Option<u64> {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     if key.is_cpu() {
         Millicores::parse(&text).ok().map(Millicores::get)
@@ -122,14 +122,14 @@ pub fn quantity(key: Key, value: &Value) -> Option<u64> {
 }
 
 /// `requests.cpu` as a path.
-pub fn key_path(key: Key) -> JsonPath {
+pub fn key_path(key: ResourceKey) -> JsonPath {
     key.path().split('.').map(self::key).collect()
 }
 
 /// Reads a map of `requests` and `limits`.
 pub fn resources(block: &Value) -> Resources {
     let mut resources = Resources::default();
-    for key in Key::ALL {
+    for key in ResourceKey::ALL {
         resources.set(key, quantity(key, get(block, &key_path(key))));
     }
     resources

@@ -5,7 +5,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::json::{self, string};
-use crate::core::persist::Delivery;
+use crate::core::persist::ManagedBy;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OwnerKind {
@@ -68,7 +68,7 @@ impl GitOpsOwner {
         flux.or_else(|| {
             let tracking_id = metadata["annotations"]["argocd.argoproj.io/tracking-id"].as_str();
             let instance =
-                label("app.kubernetes.io/instance").filter(|_| Delivery::of(metadata) == Some(Delivery::ArgoCd));
+                label("app.kubernetes.io/instance").filter(|_| ManagedBy::of(metadata) == Some(ManagedBy::ArgoCd));
             let id = tracking_id.or_else(|| label("argocd.argoproj.io/instance")).or(instance)?.split(':').next()?;
             // An Application outside Argo CD's own namespace is tracked as NAMESPACE_NAME.
             let (namespace, name) = id.split_once('_').map_or((None, id), |(namespace, name)| (Some(namespace), name));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::source::complaint::Fault;
+use crate::source::complaint::InputError;
 use crate::source::text::{Document, documents};
 
 pub const FILE: &str = ".kapr.yaml";
@@ -39,7 +39,7 @@ pub struct Chart {
 }
 
 impl Remembered {
-    pub fn read(text: &str) -> Result<Self, Fault> {
+    pub fn read(text: &str) -> Result<Self, InputError> {
         documents(text).first().map_or_else(|| Ok(Self::default()), Document::read)
     }
 

@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::answer::Failure;
-use super::request::Ask;
+use super::answer::StatusError;
+use super::request::ApiRequest;
 
 /// A denied permission. `*` matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Denied {
+pub struct DenyRule {
     /// Verb, such as `patch`.
     pub verb: String,
     /// API group; empty for the core group.
@@ -18,7 +18,7 @@ pub struct Denied {
     pub subresource: String,
 }
 
-impl Denied {
+impl DenyRule {
     pub fn new(verb: &str, group: &str, resource: &str, subresource: &str) -> Self {
         let [verb, group, resource, subresource] = [verb, group, resource, subresource].map(str::to_owned);
         Self { verb, group, resource, subresource }
@@ -34,7 +34,7 @@ impl Denied {
 const USER: &str = "sandbox";
 
 /// Rejects a denied request with the RBAC authorizer's message.
-pub(super) fn check(denied: &[Denied], req: &Ask) -> Result<(), Failure> {
+pub(super) fn check(denied: &[DenyRule], req: &ApiRequest) -> Result<(), StatusError> {
     let (target, verb) = (&req.target, req.verb());
     let (kind, sub) = (target.kind, target.sub.as_deref().unwrap_or(""));
     if !denied.iter().any(|d| d.covers([verb, kind.group, kind.plural, sub])) {
@@ -47,11 +47,11 @@ pub(super) fn check(denied: &[Denied], req: &Ask) -> Result<(), Failure> {
     };
     let group = kind.group;
     let why = format!("User {USER:?} cannot {verb} resource {resource:?} in API group {group:?} {place}");
-    Err(Failure::forbidden(kind, target.name(), &why))
+    Err(StatusError::forbidden(kind, target.name(), &why))
 }
 
 /// Evaluates a `SelfSubjectAccessReview`.
-pub(super) fn review(denied: &[Denied], mut review: Value) -> Value {
+pub(super) fn review(denied: &[DenyRule], mut review: Value) -> Value {
     let attributes = &review["spec"]["resourceAttributes"];
     let text = |field: &str| attributes[field].as_str().unwrap_or_default().to_owned();
     let asked = [text("verb"), text("group"), text("resource"), text("subresource")];

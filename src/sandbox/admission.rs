@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::answer::Failure;
+use super::answer::StatusError;
 use super::quantity;
 use super::registry::{LIMIT_RANGES, NODES, PODS, PRIORITY_CLASSES, QUOTAS};
-use super::world::World;
+use super::world::SandboxState;
 use super::{resources, whole_pod};
 
 /// Mutating admission for a new pod: `LimitRange` defaults, canonical quantities, priority, then policies.
-pub(super) fn mutate_pod(world: &World, pod: &mut Value) -> Result<(), Failure> {
+pub(super) fn mutate_pod(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-    for range in items(world, LIMIT_RANGES.id, &namespace) {
+    for range in items(state, LIMIT_RANGES.id, &namespace) {
         for limit in range["spec"]["limits"].as_array().into_iter().flatten().filter(|l| l["type"] == "Container") {
             for field in ["containers", "initContainers"] {
                 for container in pod["spec"][field].as_array_mut().into_iter().flatten() {
@@ -24,9 +24,9 @@ pub(super) fn mutate_pod(world: &World, pod: &mut Value) -> Result<(), Failure> 
         }
     }
     resources::normalise(&mut pod["spec"])
-        .map_err(|text| Failure::bad_request(format!("{text:?} is not a quantity")))?;
-    prioritise(world, pod)?;
-    super::policies::on_new_pod(&world.policies, &PODS, pod);
+        .map_err(|text| StatusError::bad_request(format!("{text:?} is not a quantity")))?;
+    prioritise(state, pod)?;
+    super::policies::on_new_pod(&state.policies, &PODS, pod);
     Ok(())
 }
 
@@ -34,13 +34,13 @@ pub(super) fn mutate_pod(world: &World, pod: &mut Value) -> Result<(), Failure> 
 const SYSTEM: [(&str, i64); 2] = [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
 
 /// Sets a new pod's priority from its class.
-fn prioritise(world: &World, pod: &mut Value) -> Result<(), Failure> {
+fn prioritise(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
     let Some(name) = pod["spec"]["priorityClassName"].as_str().filter(|name| !name.is_empty()) else { return Ok(()) };
-    let class = world.get(&PRIORITY_CLASSES, &(String::new(), name.to_owned()));
+    let class = state.get(&PRIORITY_CLASSES, &(String::new(), name.to_owned()));
     let system = SYSTEM.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
     let Some(value) = class.as_ref().and_then(|class| class["value"].as_i64()).or(system) else {
         let why = format!("no PriorityClass with name {name} was found");
-        return Err(Failure::forbidden(&PODS, name_of(pod), &why));
+        return Err(StatusError::forbidden(&PODS, name_of(pod), &why));
     };
     let preempts = class.map_or(Value::Null, |class| class["preemptionPolicy"].clone());
     pod["spec"]["priority"] = value.into();
@@ -56,8 +56,8 @@ fn fill(container: &mut Value, section: &str, defaults: &Value) {
     }
 }
 
-fn items<'a>(world: &'a World, id: &str, namespace: &'a str) -> impl Iterator<Item = &'a Arc<Value>> {
-    world.store.list(id, Some(namespace)).map(|(_, object)| object)
+fn items<'a>(state: &'a SandboxState, id: &str, namespace: &'a str) -> impl Iterator<Item = &'a Arc<Value>> {
+    state.store.list(id, Some(namespace)).map(|(_, object)| object)
 }
 
 /// Simulates a mutating webhook that raises a resize's CPU requests to `floor`.
@@ -70,34 +70,34 @@ pub(super) fn raise_cpu(pod: &mut Value, floor: i64) {
 }
 
 /// Validates a new pod's pod-level resources, `LimitRange`s and quotas.
-pub(super) fn check_new_pod(world: &World, pod: &Value) -> Result<(), Failure> {
+pub(super) fn check_new_pod(state: &SandboxState, pod: &Value) -> Result<(), StatusError> {
     let causes = whole_pod::check(&pod["spec"]);
     if !causes.is_empty() {
-        return Err(Failure::invalid("", "Pod", name_of(pod), &causes));
+        return Err(StatusError::invalid("", "Pod", name_of(pod), &causes));
     }
-    limit_ranges(world, None, pod)?;
-    quotas(world, None, pod)
+    limit_ranges(state, None, pod)?;
+    quotas(state, None, pod)
 }
 
 /// Validates a resize against `LimitRange`s, quotas and, since 1.36, the node's allocatable resources.
-pub(super) fn check_resize(world: &World, old: &Value, new: &Value) -> Result<(), Failure> {
+pub(super) fn check_resize(state: &SandboxState, old: &Value, new: &Value) -> Result<(), StatusError> {
     // Since 1.38, only changed values are checked against a LimitRange.
-    limit_ranges(world, Some(old).filter(|_| world.minor() >= 38), new)?;
-    if world.minor() >= 36 {
-        node_size(world, new)?;
+    limit_ranges(state, Some(old).filter(|_| state.minor() >= 38), new)?;
+    if state.minor() >= 36 {
+        check_node_capacity(state, new)?;
     }
-    quotas(world, Some(old), new)
+    quotas(state, Some(old), new)
 }
 
 fn name_of(pod: &Value) -> &str {
     pod["metadata"]["name"].as_str().unwrap_or_default()
 }
 
-fn node_size(world: &World, pod: &Value) -> Result<(), Failure> {
+fn check_node_capacity(state: &SandboxState, pod: &Value) -> Result<(), StatusError> {
     let Some(name) = pod["spec"]["nodeName"].as_str() else { return Ok(()) };
     let key = (String::new(), name.to_owned());
-    let refuse = |why: &str| Failure::forbidden(&PODS, name_of(pod), why);
-    let Some(node) = world.get(&NODES, &key) else {
+    let refuse = |why: &str| StatusError::forbidden(&PODS, name_of(pod), why);
+    let Some(node) = state.get(&NODES, &key) else {
         return Err(refuse(&format!("node {name:?} not found")));
     };
     let system = node["metadata"]["labels"]["kubernetes.io/os"].as_str().unwrap_or("linux");
@@ -105,7 +105,7 @@ fn node_size(world: &World, pod: &Value) -> Result<(), Failure> {
         let why = format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}");
         return Err(refuse(&why).with_cause("UnsupportedPlatform", None));
     }
-    let allocatable = world.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
+    let allocatable = state.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
     let want = resources::pod_requests(&pod["spec"]);
     let mut short = Vec::new();
     for (what, asked, has) in [("cpu", want.cpu, allocatable.cpu), ("memory", want.memory, allocatable.memory)] {
@@ -121,10 +121,10 @@ fn node_size(world: &World, pod: &Value) -> Result<(), Failure> {
 }
 
 /// Values unchanged from `old` are not checked.
-fn limit_ranges(world: &World, old: Option<&Value>, pod: &Value) -> Result<(), Failure> {
+fn limit_ranges(state: &SandboxState, old: Option<&Value>, pod: &Value) -> Result<(), StatusError> {
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
     let mut faults = Vec::new();
-    for range in items(world, LIMIT_RANGES.id, namespace) {
+    for range in items(state, LIMIT_RANGES.id, namespace) {
         for limit in range["spec"]["limits"].as_array().into_iter().flatten().filter(|l| l["type"] == "Container") {
             for (container, _) in resources::long_running(&pod["spec"]) {
                 let before = old.and_then(|old| {
@@ -136,8 +136,8 @@ fn limit_ranges(world: &World, old: Option<&Value>, pod: &Value) -> Result<(), F
     }
     match faults.as_slice() {
         [] => Ok(()),
-        [one] => Err(Failure::forbidden(&PODS, name_of(pod), one)),
-        many => Err(Failure::forbidden(&PODS, name_of(pod), &format!("[{}]", many.join(", ")))),
+        [one] => Err(StatusError::forbidden(&PODS, name_of(pod), one)),
+        many => Err(StatusError::forbidden(&PODS, name_of(pod), &format!("[{}]", many.join(", ")))),
     }
 }
 
@@ -169,7 +169,7 @@ fn container_limits(before: Option<&Value>, resources: &Value, rule: &Value, fau
 }
 
 /// A pod's usage of one quota resource.
-fn counted(name: &str, pod: &Value) -> Option<i64> {
+fn quota_usage(name: &str, pod: &Value) -> Option<i64> {
     if name == "pods" || name == "count/pods" {
         return Some(1);
     }
@@ -196,19 +196,19 @@ fn show(name: &str, amount: i64) -> String {
     quantity::canonical(&text).unwrap_or(text)
 }
 
-fn quotas(world: &World, old: Option<&Value>, new: &Value) -> Result<(), Failure> {
+fn quotas(state: &SandboxState, old: Option<&Value>, new: &Value) -> Result<(), StatusError> {
     let namespace = new["metadata"]["namespace"].as_str().unwrap_or_default();
-    for quota in items(world, QUOTAS.id, namespace) {
+    for quota in items(state, QUOTAS.id, namespace) {
         let (mut asked, mut used, mut limited) = (Vec::new(), Vec::new(), Vec::new());
         for (name, hard) in quota["spec"]["hard"].as_object().into_iter().flatten() {
-            let Some(want) = counted(name, new) else { continue };
-            let delta = want - old.and_then(|pod| counted(name, pod)).unwrap_or(0);
+            let Some(want) = quota_usage(name, new) else { continue };
+            let delta = want - old.and_then(|pod| quota_usage(name, pod)).unwrap_or(0);
             let resource = if name.ends_with("cpu") { "cpu" } else { "memory" };
             let text = quantity::text_of(hard).unwrap_or_default();
             let Some(hard) = quantity::amount(resource, &text) else { continue };
-            let now: i64 = items(world, PODS.id, namespace)
+            let now: i64 = items(state, PODS.id, namespace)
                 .filter(|p| !matches!(p["status"]["phase"].as_str(), Some("Failed" | "Succeeded")))
-                .filter_map(|p| counted(name, p))
+                .filter_map(|p| quota_usage(name, p))
                 .sum();
             if delta > 0 && now + delta > hard {
                 asked.push(format!("{name}={}", show(name, delta)));
@@ -224,7 +224,7 @@ fn quotas(world: &World, old: Option<&Value>, new: &Value) -> Result<(), Failure
                 used.join(","),
                 limited.join(",")
             );
-            return Err(Failure::forbidden(&PODS, name_of(new), &why));
+            return Err(StatusError::forbidden(&PODS, name_of(new), &why));
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use super::registry::Kind;
 
 /// An API error.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Failure {
+pub struct StatusError {
     /// HTTP status code.
     pub code: u16,
     /// `reason` of the `Status`, such as `Conflict`.
@@ -44,7 +44,7 @@ impl Cause {
     }
 }
 
-impl Failure {
+impl StatusError {
     /// An error without details.
     pub fn new(code: u16, reason: &str, message: impl Into<String>) -> Self {
         Self { code, reason: reason.to_owned(), message: message.into(), details: Value::Null, retry_after: None }

@@ -71,7 +71,7 @@ impl Ids {
 
     /// A five-character `generateName` suffix.
     pub(super) fn suffix(&mut self) -> String {
-        word(self.number(), 5)
+        encode_name(self.number(), 5)
     }
 
     pub(super) fn container(&mut self) -> String {
@@ -81,7 +81,7 @@ impl Ids {
 
 /// Encodes a number as `length` characters of the Kubernetes name alphabet, which omits vowels and confusable
 /// characters.
-pub(super) fn word(mut number: u64, length: usize) -> String {
+pub(super) fn encode_name(mut number: u64, length: usize) -> String {
     const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     (0..length)
         .map(|_| {

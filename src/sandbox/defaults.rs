@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::answer::{Cause, Failure};
+use super::answer::{Cause, StatusError};
 use super::lifecycle;
 use super::quantity;
 use super::registry::Kind;
@@ -15,7 +15,7 @@ fn set(object: &mut Value, field: &str, value: impl Into<Value>) {
 }
 
 /// Applies defaults and canonicalizes quantities.
-pub(super) fn apply(kind: &Kind, object: &mut Value) -> Result<(), Failure> {
+pub(super) fn apply(kind: &Kind, object: &mut Value) -> Result<(), StatusError> {
     match kind.plural {
         "pods" => {
             quantities(&mut object["spec"], resources::normalise)?;
@@ -40,11 +40,11 @@ pub(super) fn apply(kind: &Kind, object: &mut Value) -> Result<(), Failure> {
     Ok(())
 }
 
-fn quantities(spec: &mut Value, rewrite: fn(&mut Value) -> Result<(), String>) -> Result<(), Failure> {
+fn quantities(spec: &mut Value, rewrite: fn(&mut Value) -> Result<(), String>) -> Result<(), StatusError> {
     rewrite(spec).map_err(|text| {
         let message = "quantities must match the regular expression \
                        '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'";
-        Failure::invalid("", "", "", &[Cause::invalid("patch", &text, message)])
+        StatusError::invalid("", "", "", &[Cause::invalid("patch", &text, message)])
     })
 }
 
@@ -152,17 +152,17 @@ fn check_resources(resources: &Value, at: &str, causes: &mut Vec<Cause>) {
 }
 
 /// Validates an object.
-pub(super) fn check(kind: &Kind, object: &Value) -> Result<(), Failure> {
+pub(super) fn check(kind: &Kind, object: &Value) -> Result<(), StatusError> {
     let causes = match kind.plural {
         "pods" => {
             let mut causes = check_containers(&object["spec"], "spec");
-            causes.extend(lifecycle::responders_of_a_pod(&object["spec"], "spec"));
+            causes.extend(lifecycle::check_pod_responders(&object["spec"], "spec"));
             causes
         }
         "deployments" | "replicasets" | "statefulsets" | "daemonsets" => {
             let template = &object["spec"]["template"]["spec"];
             let mut causes = check_containers(template, "spec.template.spec");
-            causes.extend(lifecycle::responders_of_a_pod(template, "spec.template.spec"));
+            causes.extend(lifecycle::check_pod_responders(template, "spec.template.spec"));
             let selector = super::selectors::LabelSelector::of_object(&object["spec"]["selector"]);
             if selector.is_everything() {
                 causes.insert(0, Cause::required("spec.selector", ""));
@@ -176,5 +176,5 @@ pub(super) fn check(kind: &Kind, object: &Value) -> Result<(), Failure> {
         _ => Vec::new(),
     };
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    if causes.is_empty() { Ok(()) } else { Err(Failure::invalid(kind.group, kind.kind, name, &causes)) }
+    if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid(kind.group, kind.kind, name, &causes)) }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::answer::Failure;
+use super::answer::StatusError;
 use super::reads::{self, Reply};
 use super::registry::{Kind, PODS};
-use super::request::Ask;
+use super::request::ApiRequest;
 use super::storage::Key;
-use super::world::{World, is_deleting};
+use super::world::{SandboxState, is_deleting};
 
 /// `DeleteOptions`. As on a real server, query parameters such as `dryRun` are ignored if the request has a body.
 pub(super) struct Options {
@@ -22,7 +22,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn of(req: &Ask) -> Result<Self, Failure> {
+    pub(super) fn of(req: &ApiRequest) -> Result<Self, StatusError> {
         if req.body.is_empty() {
             return Ok(Self {
                 grace: req.param("gracePeriodSeconds").and_then(|g| g.parse().ok()),
@@ -47,11 +47,11 @@ impl Options {
     }
 
     /// Checks the UID and resourceVersion preconditions.
-    pub(super) fn check(&self, kind: &Kind, object: &Value) -> Result<(), Failure> {
+    pub(super) fn check(&self, kind: &Kind, object: &Value) -> Result<(), StatusError> {
         let meta = &object["metadata"];
         let (name, text) = (meta["name"].as_str().unwrap_or_default(), |v: &Value| v.as_str().unwrap_or("").to_owned());
         let refuse = |why: String| {
-            let mut failure = Failure::conflict(kind, name, &why);
+            let mut failure = StatusError::conflict(kind, name, &why);
             failure.message = format!("Operation cannot be fulfilled on {} {name:?}: {why}", kind.kind);
             failure.details = json!({"name": name, "kind": kind.kind});
             Err(failure)
@@ -74,19 +74,19 @@ impl Options {
     }
 }
 
-pub(super) fn delete(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn delete(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let options = Options::of(req)?;
     let kind = req.target.kind;
-    let key = (req.target.space().to_owned(), req.target.name().to_owned());
-    let object = world.get(kind, &key).ok_or_else(|| Failure::not_found(kind, &key.1))?;
+    let key = (req.target.namespace_key().to_owned(), req.target.name().to_owned());
+    let object = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.1))?;
     options.check(kind, &object)?;
     if !options.dry_run {
         if options.propagation.as_deref() == Some("Orphan") {
-            orphan(world, &object);
+            orphan(state, &object);
         }
-        start(world, kind, &key, options.grace);
+        start(state, kind, &key, options.grace);
     }
-    let left = world.get(kind, &key);
+    let left = state.get(kind, &key);
     let object = match (left, kind.plural) {
         (Some(left), _) => left,
         (None, "pods") => object,
@@ -96,22 +96,22 @@ pub(super) fn delete(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
     Ok(Reply::Object { code: 200, object })
 }
 
-pub(super) fn delete_collection(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn delete_collection(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let options = Options::of(req)?;
-    let Reply::List { items, metadata } = reads::list(world, req)? else { return Err(Failure::no_such_resource()) };
+    let Reply::List { items, metadata } = reads::list(state, req)? else { return Err(StatusError::no_such_resource()) };
     if !options.dry_run {
         for item in &items {
-            start(world, req.target.kind, &super::world::key_of(item), options.grace);
+            start(state, req.target.kind, &super::world::key_of(item), options.grace);
         }
     }
     Ok(Reply::List { items, metadata })
 }
 
-fn orphan(world: &mut World, owner: &Value) {
+fn orphan(state: &mut SandboxState, owner: &Value) {
     let uid = owner["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-    for place in world.all_dependents(&uid) {
+    for place in state.all_dependents(&uid) {
         let Some(kind) = super::world::kind_of(place.id) else { continue };
-        world.update(kind, &place.key, |object| {
+        state.update(kind, &place.key, |object| {
             if let Some(list) = object["metadata"]["ownerReferences"].as_array_mut() {
                 list.retain(|r| r["uid"] != uid.as_str());
             }
@@ -120,19 +120,19 @@ fn orphan(world: &mut World, owner: &Value) {
 }
 
 /// Deletes an object immediately, or marks it for deletion if it has a grace period or finalizers.
-pub(super) fn start(world: &mut World, kind: &'static Kind, key: &Key, grace: Option<u64>) {
+pub(super) fn start(state: &mut SandboxState, kind: &'static Kind, key: &Key, grace: Option<u64>) {
     if kind.id == PODS.id {
-        pod_gracefully(world, key, grace);
+        pod_gracefully(state, key, grace);
         return;
     }
-    let Some(object) = world.get(kind, key) else { return };
+    let Some(object) = state.get(kind, key) else { return };
     let finalizers = object["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
     if !finalizers && kind.plural != "namespaces" {
-        world.remove(kind, key);
+        state.remove(kind, key);
         return;
     }
-    let stamp = world.clock.stamp();
-    world.update(kind, key, |object| {
+    let stamp = state.clock.stamp();
+    state.update(kind, key, |object| {
         if !is_deleting(object) {
             object["metadata"]["deletionTimestamp"] = stamp.into();
             if kind.plural == "namespaces" {
@@ -143,19 +143,19 @@ pub(super) fn start(world: &mut World, kind: &'static Kind, key: &Key, grace: Op
 }
 
 /// Starts a pod's graceful deletion. An unscheduled or terminated pod has no grace period.
-pub(super) fn pod_gracefully(world: &mut World, key: &Key, grace: Option<u64>) {
-    let Some(pod) = world.get(&PODS, key) else { return };
+pub(super) fn pod_gracefully(state: &mut SandboxState, key: &Key, grace: Option<u64>) {
+    let Some(pod) = state.get(&PODS, key) else { return };
     let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
     let default_grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
     let unscheduled = pod["spec"]["nodeName"].is_null();
     let grace = if ended || unscheduled { 0 } else { grace.unwrap_or(default_grace) };
     let finalizers = pod["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
     if grace == 0 && !finalizers {
-        world.remove(&PODS, key);
+        state.remove(&PODS, key);
         return;
     }
-    let until = world.clock.stamp_in(Duration::from_secs(grace));
-    world.update(&PODS, key, |pod| {
+    let until = state.clock.stamp_in(Duration::from_secs(grace));
+    state.update(&PODS, key, |pod| {
         let metadata = &mut pod["metadata"];
         if metadata.get("deletionTimestamp").is_none() {
             let generation = metadata["generation"].as_i64().unwrap_or(0) + 1;

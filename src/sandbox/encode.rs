@@ -9,13 +9,13 @@ use super::table;
 
 /// The response format that the client requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
-    Whole,
+pub(super) enum ResponseFormat {
+    Full,
     Metadata,
     Table { with_object: bool },
 }
 
-impl Form {
+impl ResponseFormat {
     /// From the `Accept` header, whose first entry wins, and the `includeObject` parameter.
     pub(super) fn of(accept: &str, include_object: Option<&str>) -> Self {
         let first = accept.split(',').next().unwrap_or_default();
@@ -24,16 +24,16 @@ impl Form {
         } else if first.contains("as=PartialObjectMetadata") {
             Self::Metadata
         } else {
-            Self::Whole
+            Self::Full
         }
     }
 
     /// Encodes one object for a response or a watch event.
     pub(super) fn write_one(self, kind: &Kind, object: &Value, now: i64, out: &mut Vec<u8>) {
         let is_status = object["kind"] == "Status";
-        let form = if is_status { Self::Whole } else { self };
+        let form = if is_status { Self::Full } else { self };
         let result = match form {
-            Self::Whole => serde_json::to_writer(&mut *out, object),
+            Self::Full => serde_json::to_writer(&mut *out, object),
             Self::Metadata => serde_json::to_writer(&mut *out, &metadata_of(object)),
             Self::Table { with_object } => {
                 let version = object["metadata"]["resourceVersion"].clone();
@@ -53,7 +53,7 @@ impl Form {
         }
         let (list_kind, version) = match self {
             Self::Metadata => ("PartialObjectMetadataList".to_owned(), "meta.k8s.io/v1".to_owned()),
-            Self::Whole | Self::Table { .. } => (format!("{}List", kind.kind), kind.api_version()),
+            Self::Full | Self::Table { .. } => (format!("{}List", kind.kind), kind.api_version()),
         };
         out.extend_from_slice(
             format!("{{\"kind\":\"{list_kind}\",\"apiVersion\":\"{version}\",\"metadata\":{metadata},\"items\":[")

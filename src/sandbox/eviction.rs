@@ -4,36 +4,36 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::answer::Failure;
+use super::answer::StatusError;
 use super::controllers::budget;
 use super::deletes::{self, Options};
 use super::reads::Reply;
 use super::registry::{BUDGETS, PODS};
-use super::request::Ask;
+use super::request::ApiRequest;
 use super::storage::Key;
-use super::world::{World, health, is_deleting};
+use super::world::{SandboxState, health, is_deleting};
 
-pub(super) fn evict(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn evict(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let body = req.object()?;
     let mut options = Options::of_object(&body["deleteOptions"]);
     options.dry_run |= req.dry_run("CreateOptions")?;
-    let key = (req.target.space().to_owned(), req.target.name().to_owned());
-    let pod = world.get(&PODS, &key).ok_or_else(|| Failure::not_found(&PODS, &key.1))?;
+    let key = (req.target.namespace_key().to_owned(), req.target.name().to_owned());
+    let pod = state.get(&PODS, &key).ok_or_else(|| StatusError::not_found(&PODS, &key.1))?;
     options.check(&PODS, &pod)?;
     let counts = health(&pod).alive && pod["status"]["phase"] == "Running" && !is_deleting(&pod);
     if counts {
-        spend(world, &key, &pod, options.dry_run)?;
+        consume_disruption(state, &key, &pod, options.dry_run)?;
     }
     if !options.dry_run {
-        deletes::start(world, &PODS, &key, options.grace);
+        deletes::start(state, &PODS, &key, options.grace);
     }
     let done = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
     Ok(Reply::Object { code: 201, object: Arc::new(done) })
 }
 
 /// Consumes one disruption from the pod's PDB, or returns the rejection.
-fn spend(world: &mut World, key: &Key, pod: &Value, dry_run: bool) -> Result<(), Failure> {
-    let budgets: Vec<Key> = world
+fn consume_disruption(state: &mut SandboxState, key: &Key, pod: &Value, dry_run: bool) -> Result<(), StatusError> {
+    let budgets: Vec<Key> = state
         .store
         .list(BUDGETS.id, Some(&key.0))
         .filter(|(_, b)| budget::selects(b, pod))
@@ -42,12 +42,12 @@ fn spend(world: &mut World, key: &Key, pod: &Value, dry_run: bool) -> Result<(),
     if budgets.len() > 1 {
         let message =
             "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
-        return Err(Failure::new(500, "InternalError", message));
+        return Err(StatusError::new(500, "InternalError", message));
     }
     let Some(name) = budgets.first() else { return Ok(()) };
     // The PDB's status may be stale.
-    budget::sync(world, name);
-    let Some(stored) = world.get(&BUDGETS, name) else { return Ok(()) };
+    budget::sync(state, name);
+    let Some(stored) = state.get(&BUDGETS, name) else { return Ok(()) };
     let status = &stored["status"];
     let number = |field: &str| status[field].as_i64().unwrap_or(0);
     let ready = health(pod).ready;
@@ -59,7 +59,7 @@ fn spend(world: &mut World, key: &Key, pod: &Value, dry_run: bool) -> Result<(),
     if number("disruptionsAllowed") > 0 {
         if !dry_run {
             let left = number("disruptionsAllowed") - 1;
-            world.update(&BUDGETS, name, |b| b["status"]["disruptionsAllowed"] = left.into());
+            state.update(&BUDGETS, name, |b| b["status"]["disruptionsAllowed"] = left.into());
         }
         return Ok(());
     }
@@ -70,6 +70,6 @@ fn spend(world: &mut World, key: &Key, pod: &Value, dry_run: bool) -> Result<(),
         number("currentHealthy")
     );
     let message = "Cannot evict pod as it would violate the pod's disruption budget.";
-    let failure = Failure { details: json!({}), ..Failure::new(429, "TooManyRequests", message) };
+    let failure = StatusError { details: json!({}), ..StatusError::new(429, "TooManyRequests", message) };
     Err(failure.with_cause("DisruptionBudget", Some(&why)))
 }

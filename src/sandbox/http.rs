@@ -14,12 +14,12 @@ use super::interceptor::ConnectionLost;
 
 /// A running listener, stopped on drop.
 #[derive(Debug)]
-pub struct Served {
+pub struct SandboxServer {
     address: SocketAddr,
     task: tokio::task::JoinHandle<()>,
 }
 
-impl Served {
+impl SandboxServer {
     /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -36,7 +36,7 @@ impl Served {
     }
 }
 
-impl Drop for Served {
+impl Drop for SandboxServer {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -54,7 +54,7 @@ pub fn kubeconfig(address: SocketAddr) -> String {
 }
 
 /// Serves on `address` until the result is dropped. Port 0 picks a free port.
-pub(super) async fn serve(sandbox: Sandbox, address: SocketAddr) -> std::io::Result<Served> {
+pub(super) async fn serve(sandbox: Sandbox, address: SocketAddr) -> std::io::Result<SandboxServer> {
     let listener = TcpListener::bind(address).await?;
     let address = listener.local_addr()?;
     let task = tokio::spawn(async move {
@@ -70,7 +70,7 @@ pub(super) async fn serve(sandbox: Sandbox, address: SocketAddr) -> std::io::Res
             }
         }
     });
-    Ok(Served { address, task })
+    Ok(SandboxServer { address, task })
 }
 
 async fn connection(sandbox: Sandbox, socket: tokio::net::TcpStream) {

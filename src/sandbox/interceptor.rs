@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::answer::Failure;
+use super::answer::StatusError;
 
 /// When the interceptor is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub enum Phase {
 
 /// A logged request.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct LoggedRequest {
     /// Sequence number, starting at 1.
     pub number: u64,
     /// HTTP method.
@@ -35,7 +35,7 @@ pub struct Seen {
     pub status: u16,
 }
 
-impl Seen {
+impl LoggedRequest {
     /// Whether the request opens a watch.
     pub fn is_watch(&self) -> bool {
         self.query.split('&').any(|pair| matches!(pair, "watch=true" | "watch=1"))
@@ -54,9 +54,9 @@ pub enum Fault {
     /// Delay the request or response.
     Delay(Duration),
     /// Return this error instead.
-    Answer(Failure),
+    Error(StatusError),
     /// Handle the request, then truncate the response body.
-    Cut,
+    Truncate,
     /// End a watch after this time. Other requests are unaffected.
     End(Duration, WatchEnd),
     /// Drop the connection without a response.
@@ -77,7 +77,7 @@ pub enum WatchEnd {
 }
 
 /// A callback for each request and phase.
-pub type Interceptor = Arc<dyn Fn(Phase, &Seen) -> Fault + Send + Sync>;
+pub type Interceptor = Arc<dyn Fn(Phase, &LoggedRequest) -> Fault + Send + Sync>;
 
 /// An interceptor dropped the connection.
 #[derive(Debug, thiserror::Error)]

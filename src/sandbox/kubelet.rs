@@ -9,7 +9,7 @@ use super::quantity;
 use super::registry::{EVENTS, NODES, PODS};
 use super::resources::{self, Amounts};
 use super::storage::Key;
-use super::world::{Work, World, is_deleting};
+use super::world::{SandboxState, Work, is_deleting};
 use super::{kubelet_faults, kubelet_resize, kubelet_startup, kubelet_status};
 
 /// A delayed action. A `u64` is the pod's resize epoch; timers from older epochs are ignored.
@@ -20,9 +20,9 @@ pub(super) enum Timer {
     Deadline(String),
     Ready(String),
     Stopped(String),
-    See(String),
+    AdmitResize(String),
     Actuate(String, u64),
-    Refused(String, u64, String),
+    ActuationFailed(String, u64, String),
     Restart(String),
     Crash {
         uid: String,
@@ -30,15 +30,15 @@ pub(super) enum Timer {
         oom: bool,
     },
     Recover(String, u64),
-    Room(String),
+    RetryDeferred(String),
     /// The node monitor grace period has expired.
-    Lost(String),
+    NodeLost(String),
     /// Requeues a controller's work item.
     Queue(Work),
 }
 
 /// How long after its kubelet stops a node is marked not ready.
-const SILENT_FOR: Duration = Duration::from_secs(40);
+const NODE_MONITOR_GRACE: Duration = Duration::from_secs(40);
 
 impl Timer {
     fn uid(&self) -> Option<&str> {
@@ -48,13 +48,13 @@ impl Timer {
             | Self::Deadline(uid)
             | Self::Ready(uid)
             | Self::Stopped(uid)
-            | Self::See(uid)
+            | Self::AdmitResize(uid)
             | Self::Actuate(uid, _)
-            | Self::Refused(uid, _, _)
+            | Self::ActuationFailed(uid, _, _)
             | Self::Restart(uid)
             | Self::Crash { uid, .. }
             | Self::Recover(uid, _) => Some(uid),
-            Self::Room(_) | Self::Lost(_) | Self::Queue(_) => None,
+            Self::RetryDeferred(_) | Self::NodeLost(_) | Self::Queue(_) => None,
         }
     }
 }
@@ -69,7 +69,7 @@ pub(super) enum ContainerState {
 
 /// The kubelet's state for a container or sidecar.
 #[derive(Clone, Debug)]
-pub(super) struct ContainerRun {
+pub(super) struct KubeletContainer {
     pub name: String,
     pub sidecar: bool,
     pub image: String,
@@ -85,12 +85,12 @@ pub(super) struct ContainerRun {
     /// The resources that the runtime has applied.
     pub actual: Value,
     /// The resources at pod start, before any resize.
-    pub born: Value,
+    pub initial: Value,
 }
 
 /// The `PodResizePending` condition.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Pending {
+pub(super) struct PendingResizeCondition {
     pub reason: &'static str,
     pub message: String,
     pub generation: i64,
@@ -99,7 +99,7 @@ pub(super) struct Pending {
 
 /// The `PodResizeInProgress` condition.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Progress {
+pub(super) struct InProgressResizeCondition {
     pub generation: i64,
     pub error: Option<String>,
     pub since: String,
@@ -107,21 +107,21 @@ pub(super) struct Progress {
 
 /// The kubelet's state for a pod.
 #[derive(Clone, Debug)]
-pub(super) struct PodRun {
+pub(super) struct KubeletPod {
     pub key: Key,
     pub uid: String,
     pub node: String,
-    pub containers: Vec<ContainerRun>,
+    pub containers: Vec<KubeletContainer>,
     /// The admitted pod-level resources, or null.
-    pub own: Value,
+    pub pod_resources: Value,
     pub started: bool,
     pub start_time: String,
     pub stopping: bool,
     /// The pod is in phase Failed, with this `status.reason` unless that is empty.
     pub failed: Option<&'static str>,
     pub observed: i64,
-    pub pending: Option<Pending>,
-    pub progress: Option<Progress>,
+    pub pending: Option<PendingResizeCondition>,
+    pub progress: Option<InProgressResizeCondition>,
     pub epoch: u64,
     pub crashes: u32,
     /// The memory limit of the pod-level cgroup, if a resize did not update it.
@@ -134,7 +134,7 @@ pub(super) struct PodRun {
 
 /// The kubelet's state for a node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct NodeRun {
+pub(super) struct KubeletNode {
     pub allocatable: Amounts,
     pub pods_allowed: usize,
     pub ready: bool,
@@ -152,8 +152,8 @@ pub(super) struct NodeRun {
 
 #[derive(Debug, Default)]
 pub(super) struct Kubelets {
-    pub pods: BTreeMap<String, PodRun>,
-    pub nodes: BTreeMap<String, NodeRun>,
+    pub pods: BTreeMap<String, KubeletPod>,
+    pub nodes: BTreeMap<String, KubeletNode>,
     pub unscheduled: BTreeSet<Key>,
 }
 
@@ -190,34 +190,35 @@ impl Kubelets {
 }
 
 /// Syncs a bound pod that has changed.
-pub(super) fn read(world: &mut World, key: &Key) {
-    let Some(pod) = world.get(&PODS, key) else { return };
+pub(super) fn sync_pod(state: &mut SandboxState, key: &Key) {
+    let Some(pod) = state.get(&PODS, key) else { return };
     let uid = pod["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-    let behaviour = world.rules.of(&pod);
-    if !world.kubelets.pods.contains_key(&uid) {
-        admit(world, key, &uid, &pod);
-        world.after(behaviour.start_delay, Timer::Start(uid.clone()));
+    let behaviour = state.rules.of(&pod);
+    if !state.kubelets.pods.contains_key(&uid) {
+        admit(state, key, &uid, &pod);
+        state.after(behaviour.start_delay, Timer::Start(uid.clone()));
         if let Some(seconds) = pod["spec"]["activeDeadlineSeconds"].as_u64() {
-            world.after(Duration::from_secs(seconds), Timer::Deadline(uid.clone()));
+            state.after(Duration::from_secs(seconds), Timer::Deadline(uid.clone()));
         }
     }
-    recount(world, &uid, &pod);
-    let Some(run) = world.kubelets.pods.get_mut(&uid) else { return };
+    recount(state, &uid, &pod);
+    let Some(run) = state.kubelets.pods.get_mut(&uid) else { return };
     if is_deleting(&pod) {
         if !run.stopping {
             run.stopping = true;
             let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
-            world.after(behaviour.stop_delay.min(Duration::from_secs(grace)), Timer::Stopped(uid));
+            state.after(behaviour.stop_delay.min(Duration::from_secs(grace)), Timer::Stopped(uid));
         }
-    } else if run.started && pod["metadata"]["generation"].as_i64() != Some(run.observed) && !behaviour.deaf {
-        world.after(behaviour.resize_delay, Timer::See(uid));
+    } else if run.started && pod["metadata"]["generation"].as_i64() != Some(run.observed) && !behaviour.ignores_updates
+    {
+        state.after(behaviour.resize_delay, Timer::AdmitResize(uid));
     }
 }
 
-fn admit(world: &mut World, key: &Key, uid: &str, pod: &Value) {
+fn admit(state: &mut SandboxState, key: &Key, uid: &str, pod: &Value) {
     let node = pod["spec"]["nodeName"].as_str().unwrap_or_default().to_owned();
     let containers = resources::long_running(&pod["spec"])
-        .map(|(c, sidecar)| ContainerRun {
+        .map(|(c, sidecar)| KubeletContainer {
             name: c["name"].as_str().unwrap_or_default().to_owned(),
             sidecar,
             image: c["image"].as_str().unwrap_or_default().to_owned(),
@@ -229,17 +230,17 @@ fn admit(world: &mut World, key: &Key, uid: &str, pod: &Value) {
             ready: false,
             allocated: c["resources"].clone(),
             actual: c["resources"].clone(),
-            born: c["resources"].clone(),
+            initial: c["resources"].clone(),
         })
         .collect();
-    let run = PodRun {
+    let run = KubeletPod {
         key: key.clone(),
         uid: uid.to_owned(),
         node: node.clone(),
         containers,
-        own: pod["spec"]["resources"].clone(),
+        pod_resources: pod["spec"]["resources"].clone(),
         started: false,
-        start_time: world.clock.stamp(),
+        start_time: state.clock.stamp(),
         stopping: false,
         failed: None,
         observed: pod["metadata"]["generation"].as_i64().unwrap_or(1),
@@ -251,21 +252,21 @@ fn admit(world: &mut World, key: &Key, uid: &str, pod: &Value) {
         used: Amounts::default(),
         reserved: Amounts::default(),
     };
-    world.kubelets.pods.insert(uid.to_owned(), run);
-    if let Some(node) = world.kubelets.nodes.get_mut(&node) {
+    state.kubelets.pods.insert(uid.to_owned(), run);
+    if let Some(node) = state.kubelets.nodes.get_mut(&node) {
         node.pods += 1;
     }
 }
 
 /// Recomputes a pod's usage of its node. Freed capacity triggers deferred resizes and pending pods.
-pub(super) fn recount(world: &mut World, uid: &str, pod: &Value) {
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+pub(super) fn recount(state: &mut SandboxState, uid: &str, pod: &Value) {
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
     let mut used = Amounts::default();
     for container in &run.containers {
         used = used.plus(resources::requests(&container.allocated).max(resources::requests(&container.actual)));
     }
-    used = resources::whole(&run.own, used);
+    used = resources::pod_level_requests(&run.pod_resources, used);
     let infeasible = run.pending.as_ref().is_some_and(|p| p.reason == "Infeasible");
     let mut reserved = if infeasible { used } else { used.max(resources::pod_requests(&pod["spec"])) };
     if ended {
@@ -274,22 +275,22 @@ pub(super) fn recount(world: &mut World, uid: &str, pod: &Value) {
     let (old_used, old_reserved) = (run.used, run.reserved);
     (run.used, run.reserved) = (used, reserved);
     let name = run.node.clone();
-    let Some(node) = world.kubelets.nodes.get_mut(&name) else { return };
+    let Some(node) = state.kubelets.nodes.get_mut(&name) else { return };
     node.used = node.used.plus(used).minus(old_used);
     node.reserved = node.reserved.plus(reserved).minus(old_reserved);
     if !old_used.fits(used) {
-        kubelet_resize::room_changed(world, &name);
+        kubelet_resize::capacity_freed(state, &name);
     }
     if !old_reserved.fits(reserved) {
-        world.queue_unscheduled();
+        state.queue_unscheduled();
     }
 }
 
 /// Runs a timer, or parks it until the pod's node is ready.
-pub(super) fn fire(world: &mut World, timer: Timer) {
+pub(super) fn fire(state: &mut SandboxState, timer: Timer) {
     if let Some(uid) = timer.uid() {
-        let Some(run) = world.kubelets.pods.get(uid) else { return };
-        if let Some(node) = world.kubelets.nodes.get_mut(&run.node)
+        let Some(run) = state.kubelets.pods.get(uid) else { return };
+        if let Some(node) = state.kubelets.nodes.get_mut(&run.node)
             && !node.ready
         {
             node.parked.push(timer);
@@ -297,127 +298,127 @@ pub(super) fn fire(world: &mut World, timer: Timer) {
         }
     }
     match timer {
-        Timer::Start(uid) => start(world, &uid),
-        Timer::Startup(uid) => kubelet_startup::finish(world, &uid),
-        Timer::Deadline(uid) => kubelet_startup::deadline_exceeded(world, &uid),
-        Timer::Ready(uid) => ready(world, &uid),
-        Timer::Stopped(uid) => stopped(world, &uid),
-        Timer::See(uid) => kubelet_resize::see(world, &uid),
-        Timer::Actuate(uid, epoch) => kubelet_resize::actuate(world, &uid, epoch),
-        Timer::Refused(uid, epoch, message) => kubelet_resize::refused(world, &uid, epoch, &message),
-        Timer::Restart(uid) => kubelet_resize::restarted(world, &uid),
-        Timer::Crash { uid, epoch, oom } => kubelet_faults::crash(world, &uid, epoch, oom),
-        Timer::Recover(uid, epoch) => kubelet_faults::recover(world, &uid, epoch),
-        Timer::Room(node) => kubelet_resize::offer_room(world, &node),
-        Timer::Lost(node) => {
-            if world.kubelets.nodes.get(&node).is_some_and(|node| !node.ready) {
-                set_node_ready(world, &node, false);
+        Timer::Start(uid) => start(state, &uid),
+        Timer::Startup(uid) => kubelet_startup::finish(state, &uid),
+        Timer::Deadline(uid) => kubelet_startup::deadline_exceeded(state, &uid),
+        Timer::Ready(uid) => ready(state, &uid),
+        Timer::Stopped(uid) => stopped(state, &uid),
+        Timer::AdmitResize(uid) => kubelet_resize::admit_resize(state, &uid),
+        Timer::Actuate(uid, epoch) => kubelet_resize::actuate(state, &uid, epoch),
+        Timer::ActuationFailed(uid, epoch, message) => kubelet_resize::report_error(state, &uid, epoch, &message),
+        Timer::Restart(uid) => kubelet_resize::restarted(state, &uid),
+        Timer::Crash { uid, epoch, oom } => kubelet_faults::crash(state, &uid, epoch, oom),
+        Timer::Recover(uid, epoch) => kubelet_faults::recover(state, &uid, epoch),
+        Timer::RetryDeferred(node) => kubelet_resize::retry_deferred(state, &node),
+        Timer::NodeLost(node) => {
+            if state.kubelets.nodes.get(&node).is_some_and(|node| !node.ready) {
+                set_node_ready(state, &node, false);
             }
         }
-        Timer::Queue(work) => world.queue(work),
+        Timer::Queue(work) => state.queue(work),
     }
 }
 
-fn start(world: &mut World, uid: &str) {
-    let now = world.clock.stamp();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+fn start(state: &mut SandboxState, uid: &str) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     if run.stopping || run.failed.is_some() {
         return;
     }
     let key = run.key.clone();
-    let Some(pod) = world.get(&PODS, &key) else { return };
-    let behaviour = world.rules.of(&pod);
+    let Some(pod) = state.get(&PODS, &key) else { return };
+    let behaviour = state.rules.of(&pod);
     let ready = behaviour.ready_delay.is_zero() && !behaviour.never_ready;
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     if behaviour.image_pull_fails {
         for container in &mut run.containers {
             container.state = ContainerState::Waiting { reason: "ImagePullBackOff", message: String::new() };
         }
-        world.after(behaviour.retry_period, Timer::Start(uid.to_owned()));
-        return kubelet_status::write(world, uid);
+        state.after(behaviour.retry_period, Timer::Start(uid.to_owned()));
+        return kubelet_status::write(state, uid);
     }
     run.started = true;
     run.observed = pod["metadata"]["generation"].as_i64().unwrap_or(1);
-    run.own = pod["spec"]["resources"].clone();
+    run.pod_resources = pod["spec"]["resources"].clone();
     let specs: Vec<Value> = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone()).collect();
     for (container, spec) in run.containers.iter_mut().zip(specs) {
-        container.id = world.ids.container();
+        container.id = state.ids.container();
         container.state = ContainerState::Running { since: now.clone() };
         container.ready = ready;
         container.allocated = spec.clone();
         container.actual = spec.clone();
-        container.born = spec;
+        container.initial = spec;
     }
-    kubelet_startup::begin(world, uid);
-    kubelet_status::write(world, uid);
+    kubelet_startup::begin(state, uid);
+    kubelet_status::write(state, uid);
     if !ready && !behaviour.never_ready {
-        world.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
+        state.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
     }
 }
 
-fn ready(world: &mut World, uid: &str) {
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+fn ready(state: &mut SandboxState, uid: &str) {
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     for container in &mut run.containers {
         container.ready = !container.starting && matches!(container.state, ContainerState::Running { .. });
     }
-    kubelet_status::write(world, uid);
+    kubelet_status::write(state, uid);
 }
 
 /// Removes a deleted pod whose containers have stopped, unless it has finalizers.
-fn stopped(world: &mut World, uid: &str) {
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+fn stopped(state: &mut SandboxState, uid: &str) {
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     let key = run.key.clone();
     let finalizers =
-        world.get(&PODS, &key).is_some_and(|p| p["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty()));
+        state.get(&PODS, &key).is_some_and(|p| p["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty()));
     if finalizers {
-        kubelet_faults::end(world, uid);
+        kubelet_faults::terminate_all(state, uid);
     } else {
-        world.remove(&PODS, &key);
+        state.remove(&PODS, &key);
     }
 }
 
 /// Stops a kubelet. The node still appears ready until the grace period expires.
-pub(super) fn stop(world: &mut World, name: &str) {
-    if let Some(node) = world.kubelets.nodes.get_mut(name) {
+pub(super) fn stop(state: &mut SandboxState, name: &str) {
+    if let Some(node) = state.kubelets.nodes.get_mut(name) {
         node.ready = false;
-        world.after(SILENT_FOR, Timer::Lost(name.to_owned()));
+        state.after(NODE_MONITOR_GRACE, Timer::NodeLost(name.to_owned()));
     }
 }
 
 /// Sets a node's readiness. On a node that is not ready, the kubelet is idle and the pods are unready.
-pub(super) fn set_node_ready(world: &mut World, name: &str, ready: bool) {
-    let now = world.clock.stamp();
+pub(super) fn set_node_ready(state: &mut SandboxState, name: &str, ready: bool) {
+    let now = state.clock.stamp();
     let key = (String::new(), name.to_owned());
-    world.update(&NODES, &key, |node| {
+    state.update(&NODES, &key, |node| {
         let (status, reason) = if ready { ("True", "KubeletReady") } else { ("Unknown", "NodeStatusUnknown") };
         node["status"]["conditions"] = json!([{"type": "Ready", "status": status, "reason": reason,
             "lastHeartbeatTime": now, "lastTransitionTime": now}]);
     });
     let uids: Vec<String> =
-        world.kubelets.pods.values().filter(|r| r.node == name && r.started).map(|r| r.uid.clone()).collect();
+        state.kubelets.pods.values().filter(|r| r.node == name && r.started).map(|r| r.uid.clone()).collect();
     for uid in uids {
-        kubelet_status::write_with_node(world, &uid, ready);
+        kubelet_status::write_with_node(state, &uid, ready);
     }
-    if ready && let Some(node) = world.kubelets.nodes.get_mut(name) {
+    if ready && let Some(node) = state.kubelets.nodes.get_mut(name) {
         node.ready = true;
         let parked = std::mem::take(&mut node.parked);
         for timer in parked {
-            world.after(Duration::ZERO, timer);
+            state.after(Duration::ZERO, timer);
         }
     }
 }
 
 /// Records a kubelet event for a pod.
-pub(super) fn event(world: &mut World, pod: &Value, kind: &str, reason: &str, message: &str) {
-    event_by(world, "kubelet", pod, kind, reason, message);
+pub(super) fn event(state: &mut SandboxState, pod: &Value, kind: &str, reason: &str, message: &str) {
+    event_by(state, "kubelet", pod, kind, reason, message);
 }
 
 /// Records an event from component `by`.
-pub(super) fn event_by(world: &mut World, by: &str, pod: &Value, kind: &str, reason: &str, message: &str) {
-    let (meta, now) = (&pod["metadata"], world.clock.stamp());
+pub(super) fn event_by(state: &mut SandboxState, by: &str, pod: &Value, kind: &str, reason: &str, message: &str) {
+    let (meta, now) = (&pod["metadata"], state.clock.stamp());
     let (namespace, pod_name) = (meta["namespace"].as_str().unwrap_or_default(), meta["name"].as_str());
-    let name = format!("{}.{:016x}", pod_name.unwrap_or_default(), world.ids.number());
-    let metadata = world.metadata(namespace, &name);
+    let name = format!("{}.{:016x}", pod_name.unwrap_or_default(), state.ids.number());
+    let metadata = state.metadata(namespace, &name);
     let host = pod["spec"]["nodeName"].clone();
     let object = json!({
         "apiVersion": "v1", "kind": "Event", "metadata": metadata, "type": kind, "reason": reason, "message": message,
@@ -426,5 +427,5 @@ pub(super) fn event_by(world: &mut World, by: &str, pod: &Value, kind: &str, rea
         "count": 1, "eventTime": null, "firstTimestamp": now, "lastTimestamp": now,
         "reportingComponent": by, "reportingInstance": host, "source": {"component": by, "host": host},
     });
-    world.put(&EVENTS, object);
+    state.put(&EVENTS, object);
 }

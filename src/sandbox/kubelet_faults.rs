@@ -5,36 +5,36 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::kubelet::{ContainerState, PodRun, Timer};
+use super::kubelet::{ContainerState, KubeletPod, Timer};
 use super::kubelet_startup;
 use super::kubelet_status;
 use super::registry::PODS;
 use super::resources;
 use super::rules::Behaviour;
-use super::world::World;
+use super::world::SandboxState;
 
 /// The initial crash-loop backoff; doubles with each crash.
 const BACKOFF: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_mins(5);
 
-fn changed_since_birth(run: &PodRun) -> bool {
-    run.containers.iter().any(|c| !resources::same(&c.allocated, &c.born))
+fn differs_from_initial(run: &KubeletPod) -> bool {
+    run.containers.iter().any(|c| !resources::same(&c.allocated, &c.initial))
 }
 
 /// Schedules the pod's configured faults after a resize, or lets it recover.
-pub(super) fn after_resize(world: &mut World, uid: &str, behaviour: &Behaviour) {
-    let now = world.clock.stamp();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+pub(super) fn after_resize(state: &mut SandboxState, uid: &str, behaviour: &Behaviour) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     let epoch = run.epoch;
     let is_backing_off =
         run.containers.iter().any(|c| matches!(c.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }));
     // A resize resets the crash-loop backoff. Startup requirements apply at the original values too.
-    if is_backing_off && (changed_since_birth(run) || behaviour.startup_memory.is_some()) {
+    if is_backing_off && (differs_from_initial(run) || behaviour.startup_memory.is_some()) {
         run.crashes = 1;
-        world.after(behaviour.restart_delay, Timer::Recover(uid.to_owned(), epoch));
+        state.after(behaviour.restart_delay, Timer::Recover(uid.to_owned(), epoch));
         return;
     }
-    if !changed_since_birth(run) {
+    if !differs_from_initial(run) {
         heal(run, &now, behaviour);
         return;
     }
@@ -45,14 +45,14 @@ pub(super) fn after_resize(world: &mut World, uid: &str, behaviour: &Behaviour) 
     }
     let uid = uid.to_owned();
     if let Some(wait) = behaviour.crash_after_resize {
-        world.after(wait, Timer::Crash { uid: uid.clone(), epoch, oom: false });
+        state.after(wait, Timer::Crash { uid: uid.clone(), epoch, oom: false });
     }
     if let Some(wait) = behaviour.oom_after_resize {
-        world.after(wait, Timer::Crash { uid, epoch, oom: true });
+        state.after(wait, Timer::Crash { uid, epoch, oom: true });
     }
 }
 
-fn heal(run: &mut PodRun, now: &str, behaviour: &Behaviour) {
+fn heal(run: &mut KubeletPod, now: &str, behaviour: &Behaviour) {
     run.crashes = 0;
     for container in &mut run.containers {
         if matches!(container.state, ContainerState::Waiting { .. }) {
@@ -65,8 +65,8 @@ fn heal(run: &mut PodRun, now: &str, behaviour: &Behaviour) {
 }
 
 /// Crashes a container. The first restart is immediate; later ones back off.
-pub(super) fn crash(world: &mut World, uid: &str, epoch: u64, oom: bool) {
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+pub(super) fn crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) {
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     if run.epoch != epoch || run.stopping {
         return;
     }
@@ -74,13 +74,13 @@ pub(super) fn crash(world: &mut World, uid: &str, epoch: u64, oom: bool) {
     let (crashes, key) = (run.crashes, run.key.clone());
     let Some(index) = run.containers.iter().position(|c| !c.sidecar) else { return };
     let (reason, code) = if oom { ("OOMKilled", 137) } else { ("Error", 1) };
-    let restarts = world.get(&PODS, &key).is_some_and(|pod| pod["spec"]["restartPolicy"] != "Never");
-    terminate(world, uid, index, reason, code);
-    let now = world.clock.stamp();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+    let restarts = state.get(&PODS, &key).is_some_and(|pod| pod["spec"]["restartPolicy"] != "Never");
+    terminate(state, uid, index, reason, code);
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     if !restarts {
         run.failed = Some("");
-        return kubelet_status::write(world, uid);
+        return kubelet_status::write(state, uid);
     }
     let container = &mut run.containers[index];
     if let ContainerState::Terminated(last) = &container.state {
@@ -88,10 +88,10 @@ pub(super) fn crash(world: &mut World, uid: &str, epoch: u64, oom: bool) {
     }
     if crashes == 1 {
         container.restarts += 1;
-        container.id = world.ids.container();
+        container.id = state.ids.container();
         container.state = ContainerState::Running { since: now };
         container.ready = true;
-        again(world, uid, epoch, oom);
+        schedule_next_crash(state, uid, epoch, oom);
     } else {
         let wait = BACKOFF.saturating_mul(1 << (crashes - 2).min(5)).min(BACKOFF_MAX);
         let message = format!(
@@ -102,26 +102,26 @@ pub(super) fn crash(world: &mut World, uid: &str, epoch: u64, oom: bool) {
             key.0
         );
         container.state = ContainerState::Waiting { reason: "CrashLoopBackOff", message };
-        world.after(wait, Timer::Recover(uid.to_owned(), epoch));
+        state.after(wait, Timer::Recover(uid.to_owned(), epoch));
     }
-    kubelet_status::write(world, uid);
+    kubelet_status::write(state, uid);
 }
 
-fn again(world: &mut World, uid: &str, epoch: u64, oom: bool) {
-    kubelet_startup::begin(world, uid);
-    let key = world.kubelets.pods.get(uid).map(|r| r.key.clone());
-    let Some(pod) = key.and_then(|k| world.get(&PODS, &k)) else { return };
-    let behaviour = world.rules.of(&pod);
+fn schedule_next_crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) {
+    kubelet_startup::begin(state, uid);
+    let key = state.kubelets.pods.get(uid).map(|r| r.key.clone());
+    let Some(pod) = key.and_then(|k| state.get(&PODS, &k)) else { return };
+    let behaviour = state.rules.of(&pod);
     let wait = if oom { behaviour.oom_after_resize } else { behaviour.crash_after_resize };
     if let Some(wait) = wait {
-        world.after(wait, Timer::Crash { uid: uid.to_owned(), epoch, oom });
+        state.after(wait, Timer::Crash { uid: uid.to_owned(), epoch, oom });
     }
 }
 
 /// Restarts a container after its backoff and schedules the next crash.
-pub(super) fn recover(world: &mut World, uid: &str, epoch: u64) {
-    let now = world.clock.stamp();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+pub(super) fn recover(state: &mut SandboxState, uid: &str, epoch: u64) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     if run.epoch != epoch || run.stopping {
         return;
     }
@@ -131,18 +131,18 @@ pub(super) fn recover(world: &mut World, uid: &str, epoch: u64) {
             oom |= container.last.as_ref().is_some_and(|l| l["reason"] == "OOMKilled");
             container.state = ContainerState::Running { since: now.clone() };
             container.restarts += 1;
-            container.id = world.ids.container();
+            container.id = state.ids.container();
             container.ready = true;
         }
     }
-    again(world, uid, epoch, oom);
-    kubelet_status::write(world, uid);
+    schedule_next_crash(state, uid, epoch, oom);
+    kubelet_status::write(state, uid);
 }
 
 /// Terminates one container without writing the status.
-pub(super) fn terminate(world: &mut World, uid: &str, index: usize, reason: &str, code: i32) {
-    let now = world.clock.stamp();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+pub(super) fn terminate(state: &mut SandboxState, uid: &str, index: usize, reason: &str, code: i32) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     let Some(container) = run.containers.get_mut(index) else { return };
     let started = match &container.state {
         ContainerState::Running { since } => Value::from(since.clone()),
@@ -154,10 +154,10 @@ pub(super) fn terminate(world: &mut World, uid: &str, index: usize, reason: &str
 }
 
 /// Terminates all containers of a pod whose object remains.
-pub(super) fn end(world: &mut World, uid: &str) {
-    let count = world.kubelets.pods.get(uid).map_or(0, |r| r.containers.len());
+pub(super) fn terminate_all(state: &mut SandboxState, uid: &str) {
+    let count = state.kubelets.pods.get(uid).map_or(0, |r| r.containers.len());
     for index in 0..count {
-        terminate(world, uid, index, "Completed", 0);
+        terminate(state, uid, index, "Completed", 0);
     }
-    kubelet_status::write(world, uid);
+    kubelet_status::write(state, uid);
 }

@@ -5,65 +5,67 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::kubelet::{self, ContainerRun, ContainerState, Pending, PodRun, Progress, Timer};
+use super::kubelet::{
+    self, ContainerState, InProgressResizeCondition, KubeletContainer, KubeletPod, PendingResizeCondition, Timer,
+};
 use super::registry::PODS;
 use super::resources::{self, Amounts};
 use super::rules::Behaviour;
-use super::world::World;
+use super::world::SandboxState;
 use super::{kubelet_faults, kubelet_status, preemption};
 
 /// Delay before deferred resizes are retried after capacity is freed. A real kubelet took 0.15 s.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// How long preempted pods have to terminate before the resize is reported as deferred.
-const LEAVES_WITHIN: Duration = Duration::from_secs(1);
+const PREEMPTION_WAIT: Duration = Duration::from_secs(1);
 
-enum Admission {
+enum ResizeAdmission {
     Unchanged,
     Fits,
-    Waits(&'static str, String),
+    Pending(&'static str, String),
 }
 
 /// Compares desired with allocated resources, and admits, defers or rejects the resize.
-pub(super) fn see(world: &mut World, uid: &str) {
-    let Some(run) = world.kubelets.pods.get(uid) else { return };
+pub(super) fn admit_resize(state: &mut SandboxState, uid: &str) {
+    let Some(run) = state.kubelets.pods.get(uid) else { return };
     if run.stopping || !run.started {
         return;
     }
-    let Some(pod) = world.get(&PODS, &run.key) else { return };
+    let Some(pod) = state.get(&PODS, &run.key) else { return };
     let generation = pod["metadata"]["generation"].as_i64().unwrap_or(1);
-    let behaviour = world.rules.of(&pod);
-    let admission = judge(world, run, &pod, &behaviour);
-    let (now, minor, node) = (world.clock.stamp(), world.minor(), run.node.clone());
-    if matches!(&admission, Admission::Waits("Deferred", _)) && preemption::make_room(world, uid) {
-        if let Some(node) = world.kubelets.nodes.get_mut(&node) {
+    let behaviour = state.rules.of(&pod);
+    let admission = check_fit(state, run, &pod, &behaviour);
+    let (now, minor, node) = (state.clock.stamp(), state.minor(), run.node.clone());
+    if matches!(&admission, ResizeAdmission::Pending("Deferred", _)) && preemption::preempt_for_resize(state, uid) {
+        if let Some(node) = state.kubelets.nodes.get_mut(&node) {
             node.deferred.insert(uid.to_owned());
         }
-        world.after(LEAVES_WITHIN, Timer::See(uid.to_owned()));
+        state.after(PREEMPTION_WAIT, Timer::AdmitResize(uid.to_owned()));
         return;
     }
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     run.observed = generation;
-    let deferred = matches!(&admission, Admission::Waits("Deferred", _));
+    let deferred = matches!(&admission, ResizeAdmission::Pending("Deferred", _));
     match admission {
-        Admission::Unchanged => {
+        ResizeAdmission::Unchanged => {
             run.pending = None;
-            kubelet_status::write(world, uid);
+            kubelet_status::write(state, uid);
         }
-        Admission::Waits(reason, message) => {
+        ResizeAdmission::Pending(reason, message) => {
             let changed = run.pending.as_ref().is_none_or(|p| (p.reason, &p.message) != (reason, &message));
             let since = run.pending.take().filter(|p| p.reason == reason).map_or(now, |p| p.since);
-            run.pending = Some(Pending { reason, message: message.clone(), generation, since });
-            kubelet_status::write(world, uid);
+            run.pending = Some(PendingResizeCondition { reason, message: message.clone(), generation, since });
+            kubelet_status::write(state, uid);
             if changed && minor != 34 {
-                let tail = tail(&pod, shown(world, generation), Some(&message));
+                let tail = event_json(&pod, event_generation(state, generation), Some(&message));
                 let name = format!("Resize{reason}");
-                kubelet::event(world, &pod, "Warning", &name, &format!("Pod resize {reason}: {tail}"));
+                kubelet::event(state, &pod, "Warning", &name, &format!("Pod resize {reason}: {tail}"));
             }
         }
-        Admission::Fits => allocate(world, uid, &pod, generation, &behaviour),
+        ResizeAdmission::Fits => allocate(state, uid, &pod, generation, &behaviour),
     }
-    if let Some(node) = world.kubelets.nodes.get_mut(&node) {
+    if let Some(node) = state.kubelets.nodes.get_mut(&node) {
         if deferred {
             node.deferred.insert(uid.to_owned());
         } else {
@@ -72,11 +74,12 @@ pub(super) fn see(world: &mut World, uid: &str) {
     }
 }
 
-fn judge(world: &World, run: &PodRun, pod: &Value, behaviour: &Behaviour) -> Admission {
+fn check_fit(state: &SandboxState, run: &KubeletPod, pod: &Value, behaviour: &Behaviour) -> ResizeAdmission {
     let wanted: Vec<&Value> = resources::long_running(&pod["spec"]).map(|(c, _)| &c["resources"]).collect();
-    let is_same = |(container, wanted): (&ContainerRun, &&Value)| resources::same(&container.allocated, wanted);
-    if run.containers.iter().zip(&wanted).all(is_same) && resources::same(&run.own, &pod["spec"]["resources"]) {
-        return Admission::Unchanged;
+    let is_same = |(container, wanted): (&KubeletContainer, &&Value)| resources::same(&container.allocated, wanted);
+    if run.containers.iter().zip(&wanted).all(is_same) && resources::same(&run.pod_resources, &pod["spec"]["resources"])
+    {
+        return ResizeAdmission::Unchanged;
     }
     let cpu_changes = || {
         let pairs = run.containers.iter().zip(&wanted);
@@ -84,9 +87,9 @@ fn judge(world: &World, run: &PodRun, pod: &Value, behaviour: &Behaviour) -> Adm
     };
     if behaviour.static_cpu && resources::qos(&pod["spec"]) == "Guaranteed" && cpu_changes() {
         let message = "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"";
-        return Admission::Waits("Infeasible", message.to_owned());
+        return ResizeAdmission::Pending("Infeasible", message.to_owned());
     }
-    let Some(node) = world.kubelets.nodes.get(&run.node) else { return Admission::Fits };
+    let Some(node) = state.kubelets.nodes.get(&run.node) else { return ResizeAdmission::Fits };
     let want = resources::pod_requests(&pod["spec"]);
     let others = node.used.minus(run.used);
     let allocated = run.containers.iter().map(|c| resources::requests(&c.allocated));
@@ -98,7 +101,7 @@ fn judge(world: &World, run: &PodRun, pod: &Value, behaviour: &Behaviour) -> Adm
     for (name, want, _, capacity, _) in parts {
         if want > capacity {
             let message = format!("Node didn't have enough capacity: {name}, requested: {want}, capacity: {capacity}");
-            return Admission::Waits("Infeasible", message);
+            return ResizeAdmission::Pending("Infeasible", message);
         }
     }
     for (name, want, used, capacity, _) in parts {
@@ -106,62 +109,62 @@ fn judge(world: &World, run: &PodRun, pod: &Value, behaviour: &Behaviour) -> Adm
             let message = format!(
                 "Node didn't have enough resource: {name}, requested: {want}, used: {used}, capacity: {capacity}"
             );
-            return Admission::Waits("Deferred", message);
+            return ResizeAdmission::Pending("Deferred", message);
         }
     }
-    Admission::Fits
+    ResizeAdmission::Fits
 }
 
-fn allocate(world: &mut World, uid: &str, pod: &Value, generation: i64, behaviour: &Behaviour) {
-    let now = world.clock.stamp();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, behaviour: &Behaviour) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     let wanted = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone());
     for (container, want) in run.containers.iter_mut().zip(wanted) {
         container.allocated = want;
     }
-    run.own = pod["spec"]["resources"].clone();
+    run.pod_resources = pod["spec"]["resources"].clone();
     run.pending = None;
     run.epoch += 1;
-    run.progress = Some(Progress { generation, error: None, since: now });
+    run.progress = Some(InProgressResizeCondition { generation, error: None, since: now });
     let epoch = run.epoch;
-    if world.minor() >= 35 {
-        let tail = tail(pod, shown(world, generation), None);
-        kubelet::event(world, pod, "Normal", "ResizeStarted", &format!("Pod resize started: {tail}"));
+    if state.minor() >= 35 {
+        let tail = event_json(pod, event_generation(state, generation), None);
+        kubelet::event(state, pod, "Normal", "ResizeStarted", &format!("Pod resize started: {tail}"));
     }
     if !behaviour.coalesces {
-        kubelet_status::write(world, uid);
+        kubelet_status::write(state, uid);
     }
-    world.after(behaviour.actuation_delay, Timer::Actuate(uid.to_owned(), epoch));
+    state.after(behaviour.actuation_delay, Timer::Actuate(uid.to_owned(), epoch));
 }
 
 /// Applies the allocated resources to the containers.
-pub(super) fn actuate(world: &mut World, uid: &str, epoch: u64) {
-    let Some(run) = world.kubelets.pods.get(uid) else { return };
+pub(super) fn actuate(state: &mut SandboxState, uid: &str, epoch: u64) {
+    let Some(run) = state.kubelets.pods.get(uid) else { return };
     if run.epoch != epoch || run.stopping {
         return;
     }
-    let Some(pod) = world.get(&PODS, &run.key) else { return };
-    let behaviour = world.rules.of(&pod);
-    if behaviour.stubborn {
+    let Some(pod) = state.get(&PODS, &run.key) else { return };
+    let behaviour = state.rules.of(&pod);
+    if behaviour.never_actuates {
         return;
     }
-    if let Some(message) = refusal(run, &pod, behaviour.memory_usage, world.minor()) {
+    if let Some(message) = memory_limit_error(run, &pod, behaviour.memory_usage, state.minor()) {
         let known = run.progress.as_ref().is_some_and(|p| p.error.is_some());
         if !known {
-            world.after(behaviour.error_delay, Timer::Refused(uid.to_owned(), epoch, message));
+            state.after(behaviour.error_delay, Timer::ActuationFailed(uid.to_owned(), epoch, message));
         }
-        world.after(behaviour.retry_period, Timer::Actuate(uid.to_owned(), epoch));
+        state.after(behaviour.retry_period, Timer::Actuate(uid.to_owned(), epoch));
         return;
     }
     let restarting: Vec<usize> = (0..run.containers.len()).filter(|i| needs_restart(run, &pod, *i)).collect();
     if restarting.is_empty() {
-        complete(world, uid);
+        complete(state, uid);
     } else {
         for index in restarting {
-            kubelet_faults::terminate(world, uid, index, "Completed", 0);
+            kubelet_faults::terminate(state, uid, index, "Completed", 0);
         }
-        kubelet_status::write(world, uid);
-        world.after(behaviour.restart_delay, Timer::Restart(uid.to_owned()));
+        kubelet_status::write(state, uid);
+        state.after(behaviour.restart_delay, Timer::Restart(uid.to_owned()));
     }
 }
 
@@ -174,7 +177,7 @@ fn restarts_for(container: &Value, resource: &str) -> bool {
     policies.into_iter().flatten().any(|p| p["resourceName"] == resource && p["restartPolicy"] == "RestartContainer")
 }
 
-fn needs_restart(run: &PodRun, pod: &Value, index: usize) -> bool {
+fn needs_restart(run: &KubeletPod, pod: &Value, index: usize) -> bool {
     let container = &run.containers[index];
     let spec = spec_of(pod, &container.name);
     ["cpu", "memory"].iter().any(|resource| {
@@ -187,10 +190,10 @@ fn needs_restart(run: &PodRun, pod: &Value, index: usize) -> bool {
 }
 
 /// The kubelet's error for a memory limit below current usage.
-fn refusal(run: &PodRun, pod: &Value, usage: i64, minor: u32) -> Option<String> {
+fn memory_limit_error(run: &KubeletPod, pod: &Value, usage: i64, minor: u32) -> Option<String> {
     let mut parts = Vec::new();
     if minor < 36 {
-        parts.extend(pod_refusal(run, usage));
+        parts.extend(pod_memory_limit_error(run, usage));
     }
     for container in &run.containers {
         let of = |block| resources::amount(block, "limits", "memory");
@@ -212,8 +215,8 @@ fn refusal(run: &PodRun, pod: &Value, usage: i64, minor: u32) -> Option<String> 
 
 /// The pod-level variant of the error, possible if every container has a limit. Real 1.34 and 1.37 kubelets emit both
 /// forms; the sandbox uses one per version so that both are tested.
-fn pod_refusal(run: &PodRun, usage: i64) -> Option<String> {
-    let total = |of: fn(&ContainerRun) -> &Value| -> Option<i64> {
+fn pod_memory_limit_error(run: &KubeletPod, usage: i64) -> Option<String> {
+    let total = |of: fn(&KubeletContainer) -> &Value| -> Option<i64> {
         run.containers.iter().map(|c| resources::amount(of(c), "limits", "memory")).sum()
     };
     let (new, old) = (total(|c| &c.allocated)?, total(|c| &c.actual));
@@ -223,28 +226,28 @@ fn pod_refusal(run: &PodRun, usage: i64) -> Option<String> {
 }
 
 /// Reports an actuation error in the status.
-pub(super) fn refused(world: &mut World, uid: &str, epoch: u64, message: &str) {
-    let minor = world.minor();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+pub(super) fn report_error(state: &mut SandboxState, uid: &str, epoch: u64, message: &str) {
+    let minor = state.minor();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     if run.epoch != epoch || run.stopping {
         return;
     }
     let (key, generation) = (run.key.clone(), run.observed);
     let Some(progress) = run.progress.as_mut() else { return };
     progress.error = Some(message.to_owned());
-    kubelet_status::write(world, uid);
+    kubelet_status::write(state, uid);
     if minor >= 35
-        && let Some(pod) = world.get(&PODS, &key)
+        && let Some(pod) = state.get(&PODS, &key)
     {
-        let tail = tail(&pod, shown(world, generation), Some(message));
-        kubelet::event(world, &pod, "Warning", "ResizeError", &format!("Pod resize error: {tail}"));
+        let tail = event_json(&pod, event_generation(state, generation), Some(message));
+        kubelet::event(state, &pod, "Warning", "ResizeError", &format!("Pod resize error: {tail}"));
     }
 }
 
 /// Restarts the containers that were stopped for a resize.
-pub(super) fn restarted(world: &mut World, uid: &str) {
-    let now = world.clock.stamp();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+pub(super) fn restarted(state: &mut SandboxState, uid: &str) {
+    let now = state.clock.stamp();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     if run.stopping {
         return;
     }
@@ -253,43 +256,43 @@ pub(super) fn restarted(world: &mut World, uid: &str) {
         if let ContainerState::Terminated(last) = &container.state {
             container.last = Some(last.clone());
             container.restarts += 1;
-            container.id = world.ids.container();
+            container.id = state.ids.container();
             container.state = ContainerState::Running { since: now.clone() };
             container.actual = container.allocated.clone();
         }
     }
-    let Some(pod) = world.get(&PODS, &key) else { return };
-    let behaviour = world.rules.of(&pod);
-    super::kubelet_startup::begin(world, uid);
-    complete(world, uid);
+    let Some(pod) = state.get(&PODS, &key) else { return };
+    let behaviour = state.rules.of(&pod);
+    super::kubelet_startup::begin(state, uid);
+    complete(state, uid);
     if !behaviour.never_ready {
-        world.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
+        state.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
     }
 }
 
-fn complete(world: &mut World, uid: &str) {
-    let Some(run) = world.kubelets.pods.get(uid) else { return };
-    let Some(pod) = world.get(&PODS, &run.key.clone()) else { return };
-    let behaviour = world.rules.of(&pod);
-    let minor = world.minor();
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+fn complete(state: &mut SandboxState, uid: &str) {
+    let Some(run) = state.kubelets.pods.get(uid) else { return };
+    let Some(pod) = state.get(&PODS, &run.key.clone()) else { return };
+    let behaviour = state.rules.of(&pod);
+    let minor = state.minor();
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     // Older kubelets update the pod-level cgroup only together with a running container.
     let is_stopped = run.containers.iter().all(|c| matches!(c.state, ContainerState::Waiting { .. }));
     let limits = run.containers.iter().map(|c| resources::amount(&c.actual, "limits", "memory"));
     run.stale_memory_limit = run.stale_memory_limit.or_else(|| limits.sum()).filter(|_| is_stopped && minor < 37);
     for container in &mut run.containers {
         container.actual = container.allocated.clone();
-        if behaviour.diverges && !resources::same(&container.allocated, &container.born) {
+        if behaviour.diverges && !resources::same(&container.allocated, &container.initial) {
             diverge(&mut container.actual);
         }
     }
     let generation = run.progress.take().map_or(run.observed, |p| p.generation);
-    if world.minor() >= 34 {
-        let tail = tail(&pod, shown(world, generation), None);
-        kubelet::event(world, &pod, "Normal", "ResizeCompleted", &format!("Pod resize completed: {tail}"));
+    if state.minor() >= 34 {
+        let tail = event_json(&pod, event_generation(state, generation), None);
+        kubelet::event(state, &pod, "Normal", "ResizeCompleted", &format!("Pod resize completed: {tail}"));
     }
-    kubelet_faults::after_resize(world, uid, &behaviour);
-    kubelet_status::write(world, uid);
+    kubelet_faults::after_resize(state, uid, &behaviour);
+    kubelet_status::write(state, uid);
 }
 
 /// Simulates a runtime plugin that rounds values.
@@ -305,22 +308,22 @@ fn diverge(actual: &mut Value) {
 }
 
 /// Schedules a retry of a node's deferred resizes after capacity was freed.
-pub(super) fn room_changed(world: &mut World, node: &str) {
-    if world.kubelets.nodes.get(node).is_some_and(|n| !n.deferred.is_empty()) {
-        world.after(RETRY, Timer::Room(node.to_owned()));
+pub(super) fn capacity_freed(state: &mut SandboxState, node: &str) {
+    if state.kubelets.nodes.get(node).is_some_and(|n| !n.deferred.is_empty()) {
+        state.after(RETRY, Timer::RetryDeferred(node.to_owned()));
     }
 }
 
 /// Retries a node's deferred resizes in the kubelet's order: non-increasing first, then by priority, then Guaranteed
 /// before Burstable, then longest waiting.
-pub(super) fn offer_room(world: &mut World, node: &str) {
-    let Some(run) = world.kubelets.nodes.get(node) else { return };
+pub(super) fn retry_deferred(state: &mut SandboxState, node: &str) {
+    let Some(run) = state.kubelets.nodes.get(node) else { return };
     let mut waiting: Vec<_> = run
         .deferred
         .iter()
         .filter_map(|uid| {
-            let run = world.kubelets.pods.get(uid)?;
-            let pod = world.get(&PODS, &run.key)?;
+            let run = state.kubelets.pods.get(uid)?;
+            let pod = state.get(&PODS, &run.key)?;
             let grows = !resources::pod_requests(&pod["spec"]).fits(run.used);
             let guaranteed = resources::qos(&pod["spec"]) == "Guaranteed";
             let since = run.pending.as_ref().map(|p| p.since.clone());
@@ -330,17 +333,17 @@ pub(super) fn offer_room(world: &mut World, node: &str) {
         .collect();
     waiting.sort();
     for (.., uid) in waiting {
-        see(world, &uid);
+        admit_resize(state, &uid);
     }
 }
 
 /// Events include the generation only since 1.35.
-fn shown(world: &World, generation: i64) -> Option<i64> {
-    (world.minor() >= 35).then_some(generation)
+fn event_generation(state: &SandboxState, generation: i64) -> Option<i64> {
+    (state.minor() >= 35).then_some(generation)
 }
 
 /// The JSON at the end of an event's message.
-fn tail(pod: &Value, generation: Option<i64>, error: Option<&str>) -> Value {
+fn event_json(pod: &Value, generation: Option<i64>, error: Option<&str>) -> Value {
     let entries = |field: &str, only_sidecars: bool| -> Vec<Value> {
         let list = pod["spec"][field].as_array().into_iter().flatten();
         list.filter(|c| !only_sidecars || c["restartPolicy"] == "Always")

@@ -4,30 +4,30 @@ use std::time::Duration;
 
 use super::kubelet::{ContainerState, Timer};
 use super::registry::PODS;
-use super::world::World;
+use super::world::SandboxState;
 use super::{kubelet_faults, kubelet_status, resources};
 
 const STARTUP_TIME: Duration = Duration::from_secs(1);
 
 /// The main container has started or restarted. With startup requirements, it is not ready yet.
-pub(super) fn begin(world: &mut World, uid: &str) {
-    let Some(pod) = world.kubelets.pods.get(uid).and_then(|run| world.get(&PODS, &run.key)) else { return };
-    let behaviour = world.rules.of(&pod);
+pub(super) fn begin(state: &mut SandboxState, uid: &str) {
+    let Some(pod) = state.kubelets.pods.get(uid).and_then(|run| state.get(&PODS, &run.key)) else { return };
+    let behaviour = state.rules.of(&pod);
     if behaviour.startup_memory.or(behaviour.startup_cpu).is_some()
-        && let Some(run) = world.kubelets.pods.get_mut(uid)
+        && let Some(run) = state.kubelets.pods.get_mut(uid)
         && let Some(container) = run.containers.iter_mut().find(|container| !container.sidecar)
     {
         container.ready = false;
         container.starting = true;
-        world.after(STARTUP_TIME, Timer::Startup(uid.to_owned()));
+        state.after(STARTUP_TIME, Timer::Startup(uid.to_owned()));
     }
 }
 
 /// Too little memory is an OOM kill. With too little CPU, startup does not finish.
-pub(super) fn finish(world: &mut World, uid: &str) {
-    let Some(pod) = world.kubelets.pods.get(uid).and_then(|run| world.get(&PODS, &run.key)) else { return };
-    let behaviour = world.rules.of(&pod);
-    let Some(run) = world.kubelets.pods.get_mut(uid) else { return };
+pub(super) fn finish(state: &mut SandboxState, uid: &str) {
+    let Some(pod) = state.kubelets.pods.get(uid).and_then(|run| state.get(&PODS, &run.key)) else { return };
+    let behaviour = state.rules.of(&pod);
+    let Some(run) = state.kubelets.pods.get_mut(uid) else { return };
     let epoch = run.epoch;
     let Some(container) =
         run.containers.iter_mut().find(|c| c.starting && matches!(c.state, ContainerState::Running { .. }))
@@ -42,17 +42,17 @@ pub(super) fn finish(world: &mut World, uid: &str) {
     let pod_lacks_memory =
         run.stale_memory_limit.zip(behaviour.startup_memory).is_some_and(|(limit, needed)| limit < needed);
     if pod_lacks_memory || lacks("memory", behaviour.startup_memory) {
-        kubelet_faults::crash(world, uid, epoch, true);
+        kubelet_faults::crash(state, uid, epoch, true);
     } else if lacks("cpu", behaviour.startup_cpu) {
-        world.after(STARTUP_TIME, Timer::Startup(uid.to_owned()));
+        state.after(STARTUP_TIME, Timer::Startup(uid.to_owned()));
     } else {
         (container.starting, container.ready) = (false, !behaviour.never_ready);
-        kubelet_status::write(world, uid);
+        kubelet_status::write(state, uid);
     }
 }
 
-pub(super) fn deadline_exceeded(world: &mut World, uid: &str) {
-    let Some(run) = world.kubelets.pods.get_mut(uid).filter(|run| run.failed.is_none()) else { return };
+pub(super) fn deadline_exceeded(state: &mut SandboxState, uid: &str) {
+    let Some(run) = state.kubelets.pods.get_mut(uid).filter(|run| run.failed.is_none()) else { return };
     run.failed = Some("DeadlineExceeded");
-    kubelet_faults::end(world, uid);
+    kubelet_faults::terminate_all(state, uid);
 }

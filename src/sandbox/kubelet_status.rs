@@ -2,33 +2,33 @@
 
 use serde_json::{Map, Value, json};
 
-use super::kubelet::{self, ContainerRun, ContainerState, PodRun};
+use super::kubelet::{self, ContainerState, KubeletContainer, KubeletPod};
 use super::registry::PODS;
 use super::resources;
-use super::world::{World, condition};
+use super::world::{SandboxState, condition};
 
 /// Writes a pod's status.
-pub(super) fn write(world: &mut World, uid: &str) {
-    write_with_node(world, uid, true);
+pub(super) fn write(state: &mut SandboxState, uid: &str) {
+    write_with_node(state, uid, true);
 }
 
 /// Writes a pod's status, given its node's readiness.
-pub(super) fn write_with_node(world: &mut World, uid: &str, node_ready: bool) {
-    let Some(run) = world.kubelets.pods.get(uid) else { return };
-    let Some(pod) = world.get(&PODS, &run.key) else { return };
+pub(super) fn write_with_node(state: &mut SandboxState, uid: &str, node_ready: bool) {
+    let Some(run) = state.kubelets.pods.get(uid) else { return };
+    let Some(pod) = state.get(&PODS, &run.key) else { return };
     if pod["metadata"]["uid"] != uid {
         return;
     }
-    let (now, minor) = (world.clock.stamp(), world.minor());
+    let (now, minor) = (state.clock.stamp(), state.minor());
     let status = render(run, &pod, &now, minor, node_ready);
     let key = run.key.clone();
-    super::meter::note(world, uid);
-    if let Some(pod) = world.update(&PODS, &key, |pod| pod["status"] = status) {
-        kubelet::recount(world, uid, &pod);
+    super::meter::record_pod(state, uid);
+    if let Some(pod) = state.update(&PODS, &key, |pod| pod["status"] = status) {
+        kubelet::recount(state, uid, &pod);
     }
 }
 
-fn render(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
+fn render(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
     let spec = &pod["spec"];
     let statuses = |sidecar: bool| -> Vec<Value> {
         run.containers.iter().filter(|c| c.sidecar == sidecar).map(container_status).collect()
@@ -64,8 +64,8 @@ fn render(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool) ->
         status["podIP"] = address.clone().into();
         status["podIPs"] = json!([{"ip": address}]);
         if minor >= 36 {
-            let (allocated, actual) = if run.own.is_object() {
-                (run.own.clone(), run.own.clone())
+            let (allocated, actual) = if run.pod_resources.is_object() {
+                (run.pod_resources.clone(), run.pod_resources.clone())
             } else {
                 (total(run, |c| &c.allocated), total(run, |c| &c.actual))
             };
@@ -76,7 +76,7 @@ fn render(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool) ->
     status
 }
 
-fn total(run: &PodRun, of: impl Fn(&ContainerRun) -> &Value) -> Value {
+fn total(run: &KubeletPod, of: impl Fn(&KubeletContainer) -> &Value) -> Value {
     let mut sum = json!({});
     for section in ["requests", "limits"] {
         for resource in ["cpu", "memory"] {
@@ -107,7 +107,7 @@ fn finished_init_containers(spec: &Value, at: &str) -> Vec<Value> {
         .collect()
 }
 
-fn container_status(run: &ContainerRun) -> Value {
+fn container_status(run: &KubeletContainer) -> Value {
     let running = matches!(run.state, ContainerState::Running { .. });
     let state = match &run.state {
         ContainerState::Waiting { reason, message } if message.is_empty() => json!({"waiting": {"reason": reason}}),
@@ -129,7 +129,7 @@ fn container_status(run: &ContainerRun) -> Value {
     status
 }
 
-fn conditions(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
+fn conditions(run: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
     let mut list = resize_conditions(run);
     list.extend(condition(pod, "DisruptionTarget").and_then(Value::as_object).cloned());
     let ended = run.stopping && run.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)));
@@ -180,7 +180,7 @@ fn conditions(run: &PodRun, pod: &Value, now: &str, minor: u32, node_ready: bool
     Value::Array(list.into_iter().map(Value::Object).collect())
 }
 
-fn resize_conditions(run: &PodRun) -> Vec<Map<String, Value>> {
+fn resize_conditions(run: &KubeletPod) -> Vec<Map<String, Value>> {
     let mut list = Vec::new();
     let mut add = |kind: &str, generation: i64, since: &str, reason: Option<&str>, message: Option<&str>| {
         let mut entry = Map::new();

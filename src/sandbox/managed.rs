@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::answer::{Cause, Failure};
+use super::answer::{Cause, StatusError};
 
 /// A field path in `fieldsV1` syntax: `f:NAME`, `k:{"KEY":"VALUE"}`, and `.` for a list item itself.
 type Path = Vec<String>;
 type Fields = BTreeSet<Path>;
 
 /// The field manager of a write.
-pub(super) struct Writer {
+pub(super) struct FieldManagerWrite {
     pub manager: String,
     /// `Apply` or `Update`.
     pub operation: &'static str,
@@ -21,7 +21,7 @@ pub(super) struct Writer {
     pub time: String,
 }
 
-impl Writer {
+impl FieldManagerWrite {
     /// Its `managedFields` entry, without the fields.
     pub(super) fn entry(&self) -> Value {
         let mut entry = json!({"manager": self.manager, "operation": self.operation, "apiVersion": self.api_version,
@@ -52,7 +52,7 @@ struct Entry {
 }
 
 impl Entry {
-    fn is_of(&self, writer: &Writer) -> bool {
+    fn is_of(&self, writer: &FieldManagerWrite) -> bool {
         self.head["manager"] == writer.manager.as_str()
             && self.head["operation"] == writer.operation
             && self.head["subresource"].as_str() == writer.subresource.as_deref()
@@ -70,8 +70,13 @@ impl Entry {
 
 /// The object after an apply, with updated `managedFields`. Returns 409 if it changes another manager's field without
 /// `force`.
-pub(super) fn apply(live: &Value, applied: &Value, writer: &Writer, force: bool) -> Result<Value, Failure> {
-    let applied = counted(applied, writer.subresource.as_deref());
+pub(super) fn apply(
+    live: &Value,
+    applied: &Value,
+    writer: &FieldManagerWrite,
+    force: bool,
+) -> Result<Value, StatusError> {
+    let applied = managed_part(applied, writer.subresource.as_deref());
     let sent = fields_of(&applied);
     let mut entries = read(live);
     let differs = |path: &Path| at(live, path) != at(&applied, path);
@@ -104,10 +109,10 @@ pub(super) fn apply(live: &Value, applied: &Value, writer: &Writer, force: bool)
 }
 
 /// Records a create or update. Its manager becomes the sole owner of the changed fields.
-pub(super) fn note(old: Option<&Value>, new: &mut Value, writer: &Writer) {
+pub(super) fn record_update(old: Option<&Value>, new: &mut Value, writer: &FieldManagerWrite) {
     let sub = writer.subresource.as_deref();
-    let before = old.map_or(Value::Null, |old| counted(old, sub));
-    let after = counted(new, sub);
+    let before = old.map_or(Value::Null, |old| managed_part(old, sub));
+    let after = managed_part(new, sub);
     let there = fields_of(&after);
     let changed: Fields = there.iter().filter(|path| at(&before, path) != at(&after, path)).cloned().collect();
     let mut entries = old.map(read).unwrap_or_default();
@@ -123,7 +128,7 @@ pub(super) fn note(old: Option<&Value>, new: &mut Value, writer: &Writer) {
 }
 
 /// The part of an object that this endpoint accepts, without identifying metadata.
-fn counted(object: &Value, subresource: Option<&str>) -> Value {
+fn managed_part(object: &Value, subresource: Option<&str>) -> Value {
     let mut part = Map::new();
     if subresource == Some("status") {
         part.insert("status".to_owned(), object["status"].clone());
@@ -256,7 +261,7 @@ fn merge(target: &mut Value, applied: &Value, field: &str) {
     }
 }
 
-fn conflict(mut conflicts: Vec<(Path, String)>) -> Failure {
+fn conflict(mut conflicts: Vec<(Path, String)>) -> StatusError {
     conflicts.sort();
     let causes: Vec<Cause> = conflicts
         .iter()
@@ -281,7 +286,7 @@ fn conflict(mut conflicts: Vec<(Path, String)>) -> Failure {
     };
     let causes: Vec<Value> =
         causes.iter().map(|c| json!({"reason": c.reason, "message": c.message, "field": c.field})).collect();
-    Failure { details: json!({"causes": causes}), ..Failure::new(409, "Conflict", message) }
+    StatusError { details: json!({"causes": causes}), ..StatusError::new(409, "Conflict", message) }
 }
 
 /// Formats a path: `.status.responders[name="a"].message`.
@@ -359,9 +364,9 @@ fn write(object: &mut Value, mut entries: Vec<Entry>) {
 mod tests {
     use super::*;
 
-    fn writer(manager: &str) -> Writer {
+    fn writer(manager: &str) -> FieldManagerWrite {
         let (subresource, api_version) = (Some("status".to_owned()), "lifecycle.k8s.io/v1alpha1".to_owned());
-        Writer {
+        FieldManagerWrite {
             manager: manager.to_owned(),
             operation: "Apply",
             subresource,
@@ -411,7 +416,7 @@ mod tests {
     fn an_apply_that_changes_nothing_writes_nothing() {
         let empty = json!({"metadata": {}, "status": {}});
         let first = apply(&empty, &entry(json!({"message": "m"})), &writer("mine"), false).expect("no other owner");
-        let later = Writer { time: "2026-01-02T00:00:00Z".to_owned(), ..writer("mine") };
+        let later = FieldManagerWrite { time: "2026-01-02T00:00:00Z".to_owned(), ..writer("mine") };
         assert_eq!(apply(&first, &entry(json!({"message": "m"})), &later, false), Ok(first));
     }
 }

@@ -10,7 +10,7 @@ use super::kubelet::ContainerState;
 use super::quantity;
 use super::registry::PODS;
 use super::rules::Behaviour;
-use super::world::World;
+use super::world::SandboxState;
 
 /// CFS periods per second.
 const PERIODS: f64 = 10.0;
@@ -23,20 +23,20 @@ const IDLE: i64 = 5;
 
 /// An interval in which one container instance had constant load and limits.
 #[derive(Clone, Debug, PartialEq)]
-struct Stretch {
+struct UsageInterval {
     from: Timestamp,
     /// `None` while the interval is open.
     to: Option<Timestamp>,
     /// The container ID, which changes on restart.
     id: String,
-    pace: Pace,
+    pace: ContainerLoad,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Pace {
+struct ContainerLoad {
     /// Millicores. Without a limit there are no CFS counters.
     limit: Option<i64>,
-    wants: i64,
+    demand: i64,
     granted: Option<i64>,
     memory: i64,
     unscraped: bool,
@@ -52,12 +52,12 @@ pub(super) struct Meter {
     pub node: String,
     pub container: String,
     pub image: String,
-    stretches: Vec<Stretch>,
+    intervals: Vec<UsageInterval>,
 }
 
 /// A cAdvisor sample of one container instance.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Gauge {
+pub(super) struct CadvisorSample {
     pub id: String,
     pub usage_seconds: f64,
     /// `(periods, throttled)`, where there is a limit.
@@ -81,46 +81,46 @@ impl Meters {
     pub(super) fn end(&mut self, uid: &str, now: Timestamp) {
         let first = (uid.to_owned(), String::new());
         for (_, meter) in self.0.range_mut(first..).take_while(|((of, _), _)| of == uid) {
-            meter.note(None, now);
+            meter.record(None, now);
         }
     }
 }
 
 /// Updates a pod's meters after a change.
-pub(super) fn note(world: &mut World, uid: &str) {
-    let now = world.clock.wall();
-    let Some(run) = world.kubelets.pods.get(uid) else { return };
-    let Some(pod) = world.get(&PODS, &run.key) else { return };
-    let behaviour = world.rules.of(&pod);
+pub(super) fn record_pod(state: &mut SandboxState, uid: &str) {
+    let now = state.clock.wall();
+    let Some(run) = state.kubelets.pods.get(uid) else { return };
+    let Some(pod) = state.get(&PODS, &run.key) else { return };
+    let behaviour = state.rules.of(&pod);
     for container in &run.containers {
         let running = matches!(container.state, ContainerState::Running { .. });
-        let pace = running.then(|| (container.id.clone(), Pace::of(&behaviour, &container.actual)));
-        let meter = world.meters.0.entry((uid.to_owned(), container.name.clone())).or_insert_with(|| Meter {
+        let pace = running.then(|| (container.id.clone(), ContainerLoad::of(&behaviour, &container.actual)));
+        let meter = state.meters.0.entry((uid.to_owned(), container.name.clone())).or_insert_with(|| Meter {
             namespace: run.key.0.clone(),
             pod: run.key.1.clone(),
             uid: uid.to_owned(),
             node: run.node.clone(),
             container: container.name.clone(),
             image: container.image.clone(),
-            stretches: Vec::new(),
+            intervals: Vec::new(),
         });
-        meter.note(pace, now);
+        meter.record(pace, now);
     }
 }
 
 /// Updates all meters after a behavior change.
-pub(super) fn note_all(world: &mut World) {
-    for uid in world.kubelets.pods.keys().cloned().collect::<Vec<_>>() {
-        note(world, &uid);
+pub(super) fn record_all(state: &mut SandboxState) {
+    for uid in state.kubelets.pods.keys().cloned().collect::<Vec<_>>() {
+        record_pod(state, &uid);
     }
 }
 
-impl Pace {
+impl ContainerLoad {
     fn of(behaviour: &Behaviour, resources: &Value) -> Self {
         let limit = quantity::text_of(&resources["limits"]["cpu"]).and_then(|text| quantity::millis(&text));
         Self {
             limit,
-            wants: behaviour.cpu_demand,
+            demand: behaviour.cpu_demand,
             granted: behaviour.cpu_granted,
             memory: behaviour.memory_usage,
             unscraped: behaviour.unscraped,
@@ -130,7 +130,7 @@ impl Pace {
 
     /// Millicores in use.
     fn usage(&self) -> i64 {
-        [self.limit, self.granted].into_iter().flatten().fold(self.wants, i64::min)
+        [self.limit, self.granted].into_iter().flatten().fold(self.demand, i64::min)
     }
 
     /// The fraction of periods throttled: the share of demand above the limit. Zero if the node grants less than the
@@ -138,8 +138,8 @@ impl Pace {
     #[expect(clippy::cast_precision_loss, reason = "millicores have few digits")]
     fn throttled(&self) -> f64 {
         match self.limit {
-            Some(limit) if self.wants > limit && self.granted.is_none_or(|granted| granted >= limit) => {
-                1.0 - limit as f64 / self.wants as f64
+            Some(limit) if self.demand > limit && self.granted.is_none_or(|granted| granted >= limit) => {
+                1.0 - limit as f64 / self.demand as f64
             }
             Some(_) | None => 0.0,
         }
@@ -147,38 +147,38 @@ impl Pace {
 }
 
 impl Meter {
-    fn note(&mut self, running: Option<(String, Pace)>, now: Timestamp) {
-        if let Some(last) = self.stretches.last_mut().filter(|last| last.to.is_none()) {
+    fn record(&mut self, running: Option<(String, ContainerLoad)>, now: Timestamp) {
+        if let Some(last) = self.intervals.last_mut().filter(|last| last.to.is_none()) {
             if running.as_ref().is_some_and(|(id, pace)| *id == last.id && *pace == last.pace) {
                 return;
             }
             last.to = Some(now);
         }
-        self.stretches.extend(running.map(|(id, pace)| Stretch { from: now, to: None, id, pace }));
+        self.intervals.extend(running.map(|(id, pace)| UsageInterval { from: now, to: None, id, pace }));
     }
 
     /// The sample at `at` for the instance running then. Counters are delayed by the kubelet's lag.
     #[expect(clippy::cast_precision_loss, reason = "milliseconds of a test have few digits")]
-    pub(super) fn scrape(&self, at: Timestamp) -> Option<Gauge> {
-        let now = self.stretches.iter().find(|s| s.from <= at && s.to.is_none_or(|to| to > at))?;
+    pub(super) fn scrape(&self, at: Timestamp) -> Option<CadvisorSample> {
+        let now = self.intervals.iter().find(|s| s.from <= at && s.to.is_none_or(|to| to > at))?;
         if now.pace.unscraped {
             return None;
         }
         let read = at.as_millisecond() - now.pace.lag_ms;
         let (mut usage_seconds, mut periods, mut throttled) = (0.0, 0.0, 0.0);
-        for stretch in self.stretches.iter().filter(|stretch| stretch.id == now.id) {
+        for stretch in self.intervals.iter().filter(|stretch| stretch.id == now.id) {
             let end = stretch.to.map_or(read, |to| to.as_millisecond().min(read));
             let seconds = (end - stretch.from.as_millisecond()).max(0) as f64 / 1e3;
             let pace = &stretch.pace;
             usage_seconds += seconds * pace.usage() as f64 / 1e3;
-            if pace.limit.is_some() && pace.wants >= IDLE {
+            if pace.limit.is_some() && pace.demand >= IDLE {
                 periods += seconds * PERIODS;
                 throttled += seconds * PERIODS * pace.throttled();
             }
         }
         let periods = now.pace.limit.map(|_| ((periods + ROUNDING).floor(), (throttled + ROUNDING).floor()));
         let (memory, throttled_seconds) = (now.pace.memory as f64, throttled / PERIODS);
-        Some(Gauge { id: now.id.clone(), usage_seconds, periods, memory, throttled_seconds })
+        Some(CadvisorSample { id: now.id.clone(), usage_seconds, periods, memory, throttled_seconds })
     }
 }
 
@@ -190,21 +190,21 @@ mod tests {
         Timestamp::from_second(second).expect("a second")
     }
 
-    fn pace(limit: Option<i64>, wants: i64) -> Pace {
-        Pace { limit, wants, granted: None, memory: 1, unscraped: false, lag_ms: 10_000 }
+    fn pace(limit: Option<i64>, demand: i64) -> ContainerLoad {
+        ContainerLoad { limit, demand, granted: None, memory: 1, unscraped: false, lag_ms: 10_000 }
     }
 
     fn meter() -> Meter {
         let text = String::new;
         let (namespace, pod, uid, node) = (text(), text(), text(), text());
-        Meter { namespace, pod, uid, node, container: text(), image: text(), stretches: Vec::new() }
+        Meter { namespace, pod, uid, node, container: text(), image: text(), intervals: Vec::new() }
     }
 
     #[test]
     fn counters_continue_across_a_resize_and_lag() {
         let mut meter = meter();
-        meter.note(Some(("a".into(), pace(Some(60), 75))), at(0));
-        meter.note(Some(("a".into(), pace(Some(30), 75))), at(100));
+        meter.record(Some(("a".into(), pace(Some(60), 75))), at(0));
+        meter.record(Some(("a".into(), pace(Some(30), 75))), at(100));
         let before = meter.scrape(at(100)).expect("it runs");
         assert_eq!(before.periods, Some((900.0, 180.0)));
         // Because of the lag, the counters do not reflect the new limit yet.
@@ -218,10 +218,10 @@ mod tests {
     #[test]
     fn a_restart_resets_the_counters() {
         let mut meter = meter();
-        meter.note(Some(("a".into(), pace(Some(60), 30))), at(0));
-        meter.note(None, at(50));
+        meter.record(Some(("a".into(), pace(Some(60), 30))), at(0));
+        meter.record(None, at(50));
         assert_eq!(meter.scrape(at(55)), None);
-        meter.note(Some(("b".into(), pace(Some(60), 30))), at(60));
+        meter.record(Some(("b".into(), pace(Some(60), 30))), at(60));
         let second = meter.scrape(at(80)).expect("it runs");
         assert_eq!((second.id.as_str(), second.periods), ("b", Some((100.0, 0.0))));
     }
@@ -229,9 +229,9 @@ mod tests {
     #[test]
     fn without_a_limit_there_are_no_periods_and_a_starved_container_is_not_throttled() {
         let mut meter = meter();
-        meter.note(Some(("a".into(), pace(None, 75))), at(0));
+        meter.record(Some(("a".into(), pace(None, 75))), at(0));
         assert_eq!(meter.scrape(at(60)).expect("it runs").periods, None);
-        let starved = Pace { granted: Some(20), ..pace(Some(60), 75) };
+        let starved = ContainerLoad { granted: Some(20), ..pace(Some(60), 75) };
         assert_eq!((starved.usage(), starved.throttled()), (20, 0.0));
     }
 }

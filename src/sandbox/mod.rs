@@ -62,11 +62,11 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 
-pub use self::access::Denied;
-pub use self::answer::Failure;
-pub use self::http::{Served, kubeconfig};
-pub use self::interceptor::{ConnectionLost, Fault, Interceptor, Phase, Seen, WatchEnd};
-pub use self::prometheus::{Answers, PrometheusConfig};
+pub use self::access::DenyRule;
+pub use self::answer::StatusError;
+pub use self::http::{SandboxServer, kubeconfig};
+pub use self::interceptor::{ConnectionLost, Fault, Interceptor, LoggedRequest, Phase, WatchEnd};
+pub use self::prometheus::{PrometheusConfig, PrometheusMode};
 pub use self::rules::{ANNOTATION_PREFIX, Behaviour};
 pub use self::service::SandboxBody;
 
@@ -131,7 +131,7 @@ pub struct SandboxConfig {
     /// The default behavior of pods and kubelets.
     pub behaviour: Behaviour,
     /// Denied permissions.
-    pub denied: Vec<Denied>,
+    pub denied: Vec<DenyRule>,
     /// Seed for names and UIDs.
     pub seed: u64,
     /// The initial cluster time; defaults to the system time.
@@ -157,7 +157,7 @@ impl Default for SandboxConfig {
 
 impl SandboxConfig {
     /// Whether the eviction controllers run.
-    fn moves_evictions(&self) -> bool {
+    fn runs_eviction_controllers(&self) -> bool {
         self.lifecycle == Lifecycle::Controllers && self.serves(&registry::EVICTIONS)
     }
 
@@ -186,17 +186,17 @@ impl Sandbox {
     pub async fn start(config: SandboxConfig) -> Self {
         let (nodes, minor, patch) = (config.nodes.clone(), config.version.minor, config.version.patch);
         let shared = Shared::start(config);
-        shared.world(|world| {
+        shared.world(|state| {
             for name in ["default", "kube-system"] {
-                writes::create_namespace(world, name);
+                writes::create_namespace(state, name);
             }
             for node in nodes {
-                let mut metadata = world.metadata("", &node.name);
+                let mut metadata = state.metadata("", &node.name);
                 metadata["labels"] = json!({"kubernetes.io/hostname": node.name, "kubernetes.io/os": "linux",
                     "kubernetes.io/arch": "amd64"});
                 let size = json!({"cpu": node.cpu, "memory": node.memory, "pods": node.pods.to_string()});
-                let now = world.clock.stamp();
-                world.put(
+                let now = state.clock.stamp();
+                state.put(
                     &registry::NODES,
                     json!({"kind": "Node", "apiVersion": "v1", "metadata": metadata, "spec": {},
                     "status": {"capacity": size, "allocatable": size,
@@ -231,14 +231,14 @@ impl Sandbox {
     }
 
     /// Serves on `address` until the result is dropped. Port 0 picks a free port.
-    pub async fn serve(&self, address: SocketAddr) -> std::io::Result<Served> {
+    pub async fn serve(&self, address: SocketAddr) -> std::io::Result<SandboxServer> {
         http::serve(self.clone(), address).await
     }
 
     /// Applies one or more YAML documents, like `kubectl apply`.
-    pub async fn apply_yaml(&self, text: &str) -> Result<Vec<Value>, Failure> {
-        let documents: Vec<Value> =
-            serde_saphyr::from_multiple(text).map_err(|e| Failure::new(400, "BadRequest", format!("not YAML: {e}")))?;
+    pub async fn apply_yaml(&self, text: &str) -> Result<Vec<Value>, StatusError> {
+        let documents: Vec<Value> = serde_saphyr::from_multiple(text)
+            .map_err(|e| StatusError::new(400, "BadRequest", format!("not YAML: {e}")))?;
         let mut results = Vec::new();
         for document in documents.into_iter().filter(|d| !d.is_null()) {
             results.push(self.apply(document).await?);
@@ -247,11 +247,11 @@ impl Sandbox {
     }
 
     /// Applies one object; see [`Sandbox::apply_yaml`].
-    pub async fn apply(&self, object: Value) -> Result<Value, Failure> {
+    pub async fn apply(&self, object: Value) -> Result<Value, StatusError> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let (api, kind) = (text(&object["apiVersion"]), text(&object["kind"]));
         let kind = registry::of_manifest(&api, &kind)
-            .ok_or_else(|| Failure::new(404, "NotFound", format!("the sandbox does not serve {kind} of {api}")))?;
+            .ok_or_else(|| StatusError::new(404, "NotFound", format!("the sandbox does not serve {kind} of {api}")))?;
         let base = if kind.group.is_empty() { "/api".to_owned() } else { format!("/apis/{}", kind.group) };
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
         let place = if kind.namespaced { format!("/namespaces/{namespace}") } else { String::new() };
@@ -261,15 +261,21 @@ impl Sandbox {
     }
 
     /// Sends one request and returns the JSON response.
-    pub async fn request(&self, method: &str, path: &str, content_type: &str, body: Bytes) -> Result<Value, Failure> {
+    pub async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        content_type: &str,
+        body: Bytes,
+    ) -> Result<Value, StatusError> {
         let request = ::http::Request::builder()
             .method(method)
             .uri(path)
             .header("content-type", content_type)
             .header("user-agent", "sandbox/1")
             .body(body)
-            .map_err(|e| Failure::new(400, "BadRequest", e.to_string()))?;
-        let lost = |e: ConnectionLost| Failure::new(503, "ServiceUnavailable", e.to_string());
+            .map_err(|e| StatusError::new(400, "BadRequest", e.to_string()))?;
+        let lost = |e: ConnectionLost| StatusError::new(503, "ServiceUnavailable", e.to_string());
         let response = self.handle(request).await.map_err(lost)?;
         let code = response.status().as_u16();
         let Ok(body) = response.into_body().collect().await;
@@ -278,22 +284,29 @@ impl Sandbox {
             return Ok(value);
         }
         let text = |field: &str| value[field].as_str().unwrap_or_default().to_owned();
-        Err(Failure { details: value["details"].clone(), ..Failure::new(code, &text("reason"), text("message")) })
+        Err(StatusError {
+            details: value["details"].clone(),
+            ..StatusError::new(code, &text("reason"), text("message"))
+        })
     }
 
     /// A snapshot of all stored objects, bypassing the API.
-    pub fn view(&self) -> View {
-        self.shared.world(|world| {
+    pub fn view(&self) -> ClusterSnapshot {
+        self.shared.world(|state| {
             let mut objects = Vec::new();
             for kind in registry::KINDS {
-                objects.extend(world.store.list(kind.id, None).map(|(_, object)| (kind.plural, object.clone())));
+                objects.extend(state.store.list(kind.id, None).map(|(_, object)| (kind.plural, object.clone())));
             }
-            View { objects, version: world.store.version() }
+            ClusterSnapshot { objects, version: state.store.version() }
         })
     }
 
     /// Waits until the predicate holds. On timeout, the error is the last snapshot.
-    pub async fn wait_until(&self, within: Duration, mut predicate: impl FnMut(&View) -> bool) -> Result<View, View> {
+    pub async fn wait_until(
+        &self,
+        within: Duration,
+        mut predicate: impl FnMut(&ClusterSnapshot) -> bool,
+    ) -> Result<ClusterSnapshot, ClusterSnapshot> {
         let mut versions = self.shared.versions();
         let end = tokio::time::Instant::now() + within;
         loop {
@@ -312,38 +325,38 @@ impl Sandbox {
 
     /// Overrides the behavior of a namespace's pods whose names start with `name_prefix`.
     pub fn behave(&self, namespace: &str, name_prefix: &str, change: impl Fn(&mut Behaviour) + Send + Sync + 'static) {
-        self.shared.world(|world| {
-            world.rules.add(namespace, name_prefix, Arc::new(change));
-            meter::note_all(world);
+        self.shared.world(|state| {
+            state.rules.add(namespace, name_prefix, Arc::new(change));
+            meter::record_all(state);
         });
     }
 
     /// Removes all [`Sandbox::behave`] overrides.
     pub fn behave_normally(&self) {
-        self.shared.world(|world| {
-            world.rules.clear();
-            meter::note_all(world);
+        self.shared.world(|state| {
+            state.rules.clear();
+            meter::record_all(state);
         });
     }
 
     /// Configures the sandbox's Prometheus, which is served under `/prometheus` and through the proxy of any Service
     /// labeled `app.kubernetes.io/name=prometheus`.
     pub fn prometheus(&self, change: impl FnOnce(&mut PrometheusConfig)) {
-        self.shared.world(|world| change(&mut world.prometheus));
+        self.shared.world(|state| change(&mut state.prometheus));
     }
 
     /// Calls `hook` for each object change, in order and before controllers react. The hook must not call the sandbox.
     pub fn observe(&self, hook: Option<Observer>) {
-        self.shared.world(|world| world.observer = hook);
+        self.shared.world(|state| state.observer = hook);
     }
 
     /// OOM-kills a pod's first container, regardless of its usage.
-    pub fn kill_for_memory(&self, namespace: &str, pod: &str) {
-        self.shared.world(|world| {
+    pub fn oom_kill(&self, namespace: &str, pod: &str) {
+        self.shared.world(|state| {
             let key = (namespace.to_owned(), pod.to_owned());
-            let run = world.kubelets.pods.values().find(|run| run.key == key && run.started);
+            let run = state.kubelets.pods.values().find(|run| run.key == key && run.started);
             if let Some((uid, epoch)) = run.map(|run| (run.uid.clone(), run.epoch)) {
-                kubelet_faults::crash(world, &uid, epoch, true);
+                kubelet_faults::crash(state, &uid, epoch, true);
             }
         });
     }
@@ -351,21 +364,21 @@ impl Sandbox {
     /// Stops a node's kubelet. After 40 s the node and its pods are marked not ready. [`Sandbox::set_node_ready`]
     /// restarts it.
     pub fn stop_kubelet(&self, node: &str) {
-        self.shared.world(|world| kubelet::stop(world, node));
+        self.shared.world(|state| kubelet::stop(state, node));
     }
 
     /// Sets a node's readiness. The kubelet is idle while its node is not ready.
     pub fn set_node_ready(&self, name: &str, ready: bool) {
-        self.shared.world(|world| kubelet::set_node_ready(world, name, ready));
+        self.shared.world(|state| kubelet::set_node_ready(state, name, ready));
     }
 
     /// Compacts the watch log. Older watches and continue tokens get 410.
     pub fn compact(&self) {
-        self.shared.world(|world| world.store.compact());
+        self.shared.world(|state| state.store.compact());
     }
 
     /// Replaces the denied permissions.
-    pub fn deny(&self, denied: Vec<Denied>) {
+    pub fn deny(&self, denied: Vec<DenyRule>) {
         *self.shared.denied.lock().unwrap_or_else(PoisonError::into_inner) = denied;
     }
 
@@ -375,7 +388,7 @@ impl Sandbox {
     }
 
     /// The request log, including [`Sandbox::apply`] requests (user agent `sandbox/1`).
-    pub fn requests(&self) -> Vec<Seen> {
+    pub fn requests(&self) -> Vec<LoggedRequest> {
         self.shared.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -386,7 +399,7 @@ impl Sandbox {
 
     /// The cluster's time.
     pub fn now(&self) -> jiff::Timestamp {
-        self.shared.world(|world| world.clock.wall())
+        self.shared.world(|state| state.clock.wall())
     }
 }
 
@@ -396,13 +409,13 @@ pub type Observer = Arc<dyn Fn(&str, Option<&Value>, Option<&Value>) + Send + Sy
 
 /// A snapshot of the stored objects.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct ClusterSnapshot {
     objects: Vec<(&'static str, Arc<Value>)>,
     /// The newest resourceVersion.
     pub version: u64,
 }
 
-impl View {
+impl ClusterSnapshot {
     /// The objects of a resource, by its plural, in one namespace.
     pub fn list(&self, plural: &str, namespace: &str) -> Vec<&Value> {
         let of_kind = self.objects.iter().filter(|(p, _)| *p == plural).map(|(_, o)| o.as_ref());

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::answer::Failure;
+use super::answer::StatusError;
 
 /// A list's strategic merge key; `None` if the list is replaced.
 fn merge_key(parent: &str, field: &str) -> Option<&'static str> {
@@ -26,9 +26,9 @@ fn merges_primitives(field: &str) -> bool {
 }
 
 /// Applies a patch according to its content type.
-pub(super) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<Value, Failure> {
-    let parse = || -> Result<Value, Failure> {
-        serde_json::from_slice(body).map_err(|_| Failure::bad_request("invalid JSON patch"))
+pub(super) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<Value, StatusError> {
+    let parse = || -> Result<Value, StatusError> {
+        serde_json::from_slice(body).map_err(|_| StatusError::bad_request("invalid JSON patch"))
     };
     let mut result = object.clone();
     match content_type {
@@ -36,8 +36,8 @@ pub(super) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<V
         "application/merge-patch+json" => json_patch::merge(&mut result, &parse()?),
         "application/json-patch+json" => json_patch(&mut result, &parse()?)?,
         _ => {
-            let refused = Failure::new(415, "UnsupportedMediaType", "415: Unsupported Media Type");
-            return Err(Failure { details: serde_json::json!({}), ..refused });
+            let refused = StatusError::new(415, "UnsupportedMediaType", "415: Unsupported Media Type");
+            return Err(StatusError { details: serde_json::json!({}), ..refused });
         }
     }
     Ok(result)
@@ -150,8 +150,8 @@ fn reorder(list: &mut Vec<Value>, key: &str, named: &[Value], before: &[Value]) 
 }
 
 /// Applies an RFC 6902 patch atomically.
-fn json_patch(object: &mut Value, patch: &Value) -> Result<(), Failure> {
-    let operations = patch.as_array().ok_or_else(|| Failure::bad_request("invalid JSON patch"))?;
+fn json_patch(object: &mut Value, patch: &Value) -> Result<(), StatusError> {
+    let operations = patch.as_array().ok_or_else(|| StatusError::bad_request("invalid JSON patch"))?;
     for operation in operations {
         let done = match serde_json::from_value(operation.clone()) {
             // Unlike the RFC, the API server lets a test for null pass on a missing path. Taking a free lease relies on that.
@@ -163,7 +163,7 @@ fn json_patch(object: &mut Value, patch: &Value) -> Result<(), Failure> {
         };
         done.ok_or_else(|| {
             let message = "the server rejected our request due to an error in our request";
-            Failure { details: serde_json::json!({}), ..Failure::new(422, "Invalid", message) }
+            StatusError { details: serde_json::json!({}), ..StatusError::new(422, "Invalid", message) }
         })?;
     }
     Ok(())
@@ -180,7 +180,7 @@ mod tests {
             {"name": "a", "resources": {"requests": {"cpu": "1", "memory": "1Gi"}}}, {"name": "b"}]}})
     }
 
-    fn patched(content_type: &str, patch: &Value) -> Result<Value, Failure> {
+    fn patched(content_type: &str, patch: &Value) -> Result<Value, StatusError> {
         apply(&format!("application/{content_type}"), &pod(), patch.to_string().as_bytes())
     }
 

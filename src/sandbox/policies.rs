@@ -23,11 +23,11 @@ const LISTS: [&str; 2] = ["containers", "initContainers"];
 /// The admission plugin's view of policies and bindings.
 #[derive(Debug, Default)]
 pub(super) struct Policies {
-    news: Vec<News>,
+    changes: Vec<PolicyChange>,
 }
 
 #[derive(Debug)]
-struct News {
+struct PolicyChange {
     at: Instant,
     kind: &'static str,
     name: String,
@@ -36,19 +36,19 @@ struct News {
 
 impl Policies {
     /// Records a write or deletion of a policy or binding.
-    pub(super) fn heard(&mut self, kind: &'static Kind, name: &str, object: Option<&Value>) {
+    pub(super) fn record_change(&mut self, kind: &'static Kind, name: &str, object: Option<&Value>) {
         let object = object.cloned().map(Arc::new);
-        self.news.push(News { at: Clock::instant(), kind: kind.kind, name: name.to_owned(), object });
+        self.changes.push(PolicyChange { at: Clock::instant(), kind: kind.kind, name: name.to_owned(), object });
     }
 
     /// The policies in effect for this request.
-    fn acting(&self, request: &Request<'_>) -> Vec<Arc<Value>> {
+    fn in_effect(&self, request: &Request<'_>) -> Vec<Arc<Value>> {
         let known = |kind: &str, name: &str| {
-            let heard = self.news.iter().rev().filter(|news| news.at + DELAY <= Clock::instant());
+            let heard = self.changes.iter().rev().filter(|news| news.at + DELAY <= Clock::instant());
             heard.clone().find(|news| news.kind == kind && news.name == name)?.object.clone()
         };
         let mut bindings =
-            self.news.iter().filter(|news| news.kind != POLICY).map(|news| &news.name).collect::<Vec<_>>();
+            self.changes.iter().filter(|news| news.kind != POLICY).map(|news| &news.name).collect::<Vec<_>>();
         bindings.sort();
         bindings.dedup();
         let bindings = bindings.into_iter().filter_map(|name| known("MutatingAdmissionPolicyBinding", name));
@@ -57,7 +57,7 @@ impl Policies {
             labels["kubernetes.io/metadata.name"].as_str().is_none_or(|name| name == request.namespace)
         });
         let policies = bound.filter_map(|binding| known(POLICY, binding["spec"]["policyName"].as_str()?));
-        policies.filter(|policy| request.is_meant(policy)).collect()
+        policies.filter(|policy| request.matches(policy)).collect()
     }
 }
 
@@ -70,7 +70,7 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
-    fn is_meant(&self, policy: &Value) -> bool {
+    fn matches(&self, policy: &Value) -> bool {
         let has = |list: &Value, word: &str| list.as_array().is_some_and(|list| list.iter().any(|one| one == word));
         let rules = policy["spec"]["matchConstraints"]["resourceRules"].as_array();
         rules.into_iter().flatten().any(|rule| {
@@ -104,7 +104,7 @@ impl Rule {
     }
 
     /// Indexes of the containers whose `resources` the policy may replace.
-    fn hits(&self, containers: &[Value]) -> Vec<usize> {
+    fn replaceable(&self, containers: &[Value]) -> Vec<usize> {
         let hit = |one: &Value| {
             let name = name(one);
             self.want.contains_key(name) && holds(&self.from[name], &block(one))
@@ -130,11 +130,11 @@ fn block(container: &Value) -> Value {
 pub(super) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, new: &mut Value) {
     let (namespace, name) = (text(&old["metadata"]["namespace"]), text(&old["metadata"]["name"]));
     let request = Request { operation: "UPDATE", kind, namespace, name };
-    for policy in policies.acting(&request) {
+    for policy in policies.in_effect(&request) {
         let conditions = policy["spec"]["matchConditions"].as_array().into_iter().flatten();
         let mut conditions = conditions.map(|one| (text(&one["name"]), text(&one["expression"])));
         let meant = conditions.all(|(name, expression)| match name {
-            "same-object" => words(expression).next() == old["metadata"]["uid"].as_str(),
+            "same-object" => quoted_strings(expression).next() == old["metadata"]["uid"].as_str(),
             "template-changing" => new["spec"]["template"] != old["spec"]["template"],
             "not-opted-out" => [&*new, old].into_iter().all(|object| !opted_out(object)),
             _ => false,
@@ -149,12 +149,12 @@ pub(super) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, n
 pub(super) fn on_new_pod(policies: &Policies, kind: &'static Kind, pod: &mut Value) {
     let namespace = text(&pod["metadata"]["namespace"]).to_owned();
     let request = Request { operation: "CREATE", kind, namespace: &namespace, name: "" };
-    for policy in policies.acting(&request) {
+    for policy in policies.in_effect(&request) {
         let conditions = policy["spec"]["matchConditions"].as_array().into_iter().flatten();
         let mut conditions = conditions.map(|one| (text(&one["name"]), text(&one["expression"])));
         let owner = super::world::controller(pod).and_then(|owner| owner["uid"].as_str());
         let meant = conditions.all(|(name, expression)| match name {
-            "owned-by" => owner.is_some_and(|owner| words(expression).any(|uid| uid == owner)),
+            "owned-by" => owner.is_some_and(|owner| quoted_strings(expression).any(|uid| uid == owner)),
             "not-opted-out" => !opted_out(pod),
             _ => false,
         });
@@ -162,7 +162,7 @@ pub(super) fn on_new_pod(policies: &Policies, kind: &'static Kind, pod: &mut Val
         let mut changed = false;
         for list in LISTS {
             let containers = pod["spec"][list].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default();
-            for at in rule.hits(containers) {
+            for at in rule.replaceable(containers) {
                 containers[at]["resources"] = rule.want[name(&containers[at])].clone();
                 changed = true;
             }
@@ -182,7 +182,7 @@ fn text(value: &Value) -> &str {
 }
 
 /// The single-quoted strings in an expression.
-fn words(expression: &str) -> impl Iterator<Item = &str> {
+fn quoted_strings(expression: &str) -> impl Iterator<Item = &str> {
     expression.split('\'').skip(1).step_by(2)
 }
 
@@ -197,7 +197,7 @@ fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
     let resync = stale && bare(&before) == bare(&after);
     let has = |wanted: &str| {
         lists.iter().any(|(_, containers)| {
-            let hits = rule.hits(containers);
+            let hits = rule.replaceable(containers);
             let found = |(at, one): (usize, &Value)| {
                 name(one) == wanted && (hits.contains(&at) || block(one) == rule.want[wanted])
             };
@@ -210,7 +210,7 @@ fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
         rule.want.keys().all(|name| has(name)).then(|| rule.revision.clone())
     };
     for (list, containers) in &lists {
-        for at in rule.hits(containers) {
+        for at in rule.replaceable(containers) {
             let live = || block(&before["spec"][*list][at]);
             let put = if resync { live() } else { rule.want[name(&containers[at])].clone() };
             after["spec"][*list][at]["resources"] = put;
@@ -223,7 +223,7 @@ fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
 
 /// Whether the only differences are stale `resources` that would overwrite persisted ones.
 fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
-    let hits = rule.hits(containers);
+    let hits = rule.replaceable(containers);
     let without = |one: &Value| {
         let mut one = one.clone();
         one.as_object_mut().map(|one| one.remove("resources"));

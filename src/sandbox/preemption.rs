@@ -8,29 +8,29 @@ use serde_json::{Value, json};
 
 use super::controllers::budget;
 use super::deletes;
-use super::kubelet::{self, PodRun};
+use super::kubelet::{self, KubeletPod};
 use super::registry::{BUDGETS, NODES, PODS};
 use super::resources::{self, Amounts};
 use super::storage::Key;
-use super::world::{World, is_deleting};
+use super::world::{SandboxState, is_deleting};
 
 /// The first minor version with resize preemption.
-const FROM: u32 = 38;
+const SINCE_MINOR: u32 = 38;
 
 /// Another pod on the node.
-struct Neighbour {
+struct PreemptionCandidate {
     key: Key,
     priority: i64,
     started: String,
-    counts: Amounts,
-    leaves: bool,
+    requests: Amounts,
+    is_terminating: bool,
 }
 
 /// Preempts pods so that a resize fits. Returns whether any were preempted.
-pub(super) fn make_room(world: &mut World, uid: &str) -> bool {
-    let Some(run) = world.kubelets.pods.get(uid).filter(|_| world.minor() >= FROM) else { return false };
+pub(super) fn preempt_for_resize(state: &mut SandboxState, uid: &str) -> bool {
+    let Some(run) = state.kubelets.pods.get(uid).filter(|_| state.minor() >= SINCE_MINOR) else { return false };
     let node = run.node.clone();
-    let (Some(pod), Some(object)) = (world.get(&PODS, &run.key), world.get(&NODES, &(String::new(), node.clone())))
+    let (Some(pod), Some(object)) = (state.get(&PODS, &run.key), state.get(&NODES, &(String::new(), node.clone())))
     else {
         return false;
     };
@@ -38,11 +38,11 @@ pub(super) fn make_room(world: &mut World, uid: &str) -> bool {
     if is_off || pod["spec"]["preemptionPolicy"] == "Never" {
         return false;
     }
-    let allocatable = world.kubelets.nodes.get(&node).map(|node| node.allocatable).unwrap_or_default();
+    let allocatable = state.kubelets.nodes.get(&node).map(|node| node.allocatable).unwrap_or_default();
     let wants = run.used.max(resources::pod_requests(&pod["spec"]));
-    let victims = in_the_way(world, wants, priority(&pod), allocatable, neighbours(world, run));
+    let victims = select_victims(state, wants, priority(&pod), allocatable, neighbours(state, run));
     for victim in &victims {
-        end(world, victim, uid, &node);
+        preempt(state, victim, uid, &node);
     }
     !victims.is_empty()
 }
@@ -52,19 +52,19 @@ fn priority(pod: &Value) -> i64 {
 }
 
 /// The node's other non-terminated pods.
-fn neighbours(world: &World, of: &PodRun) -> Vec<Neighbour> {
-    let others = world.kubelets.pods.values().filter(|other| other.node == of.node && other.uid != of.uid);
+fn neighbours(state: &SandboxState, of: &KubeletPod) -> Vec<PreemptionCandidate> {
+    let others = state.kubelets.pods.values().filter(|other| other.node == of.node && other.uid != of.uid);
     let others = others.filter_map(|other| {
-        let pod = world.get(&PODS, &other.key)?;
+        let pod = state.get(&PODS, &other.key)?;
         let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
         let waits = other.pending.is_some();
-        (!ended).then(|| Neighbour {
+        (!ended).then(|| PreemptionCandidate {
             key: other.key.clone(),
             priority: priority(&pod),
             started: other.start_time.clone(),
             // Another pod's pending resize is not counted.
-            counts: if waits { other.used } else { other.reserved },
-            leaves: is_deleting(&pod),
+            requests: if waits { other.used } else { other.reserved },
+            is_terminating: is_deleting(&pod),
         })
     });
     others.collect()
@@ -72,29 +72,29 @@ fn neighbours(world: &World, of: &PodRun) -> Vec<Neighbour> {
 
 /// Selects victims as the scheduler does: removes all lower-priority pods, then reprieves as many as fit, starting with
 /// those whose PDB would be violated.
-fn in_the_way(
-    world: &World,
+fn select_victims(
+    state: &SandboxState,
     wants: Amounts,
     priority: i64,
     allocatable: Amounts,
-    neighbours: Vec<Neighbour>,
+    neighbours: Vec<PreemptionCandidate>,
 ) -> Vec<Key> {
-    let sum = |pods: &[Neighbour]| pods.iter().map(|pod| pod.counts).fold(wants, Amounts::plus);
+    let sum = |pods: &[PreemptionCandidate]| pods.iter().map(|pod| pod.requests).fold(wants, Amounts::plus);
     let fits_already = sum(&neighbours).fits(allocatable);
     let (mut lower, others): (Vec<_>, Vec<_>) = neighbours.into_iter().partition(|pod| pod.priority < priority);
     let mut taken = sum(&others);
     // Preempt nothing while a lower-priority pod is terminating.
-    if fits_already || !taken.fits(allocatable) || lower.iter().any(|pod| pod.leaves) {
+    if fits_already || !taken.fits(allocatable) || lower.iter().any(|pod| pod.is_terminating) {
         return Vec::new();
     }
     lower.sort_by_cached_key(|pod| (Reverse(pod.priority), pod.started.clone(), pod.key.clone()));
     let mut left = BTreeMap::new();
     let (protected, free): (Vec<_>, Vec<_>) =
-        lower.into_iter().partition(|pod| breaks_a_budget(world, &pod.key, &mut left));
+        lower.into_iter().partition(|pod| breaks_a_budget(state, &pod.key, &mut left));
     let mut victims = Vec::new();
     for pod in protected.into_iter().chain(free) {
-        if taken.plus(pod.counts).fits(allocatable) {
-            taken = taken.plus(pod.counts);
+        if taken.plus(pod.requests).fits(allocatable) {
+            taken = taken.plus(pod.requests);
         } else {
             victims.push(pod.key);
         }
@@ -103,10 +103,10 @@ fn in_the_way(
 }
 
 /// Whether preempting this pod violates a PDB. `left` tracks the remaining disruptions across calls.
-fn breaks_a_budget(world: &World, key: &Key, left: &mut BTreeMap<Key, i64>) -> bool {
-    let Some(pod) = world.get(&PODS, key) else { return false };
+fn breaks_a_budget(state: &SandboxState, key: &Key, left: &mut BTreeMap<Key, i64>) -> bool {
+    let Some(pod) = state.get(&PODS, key) else { return false };
     let mut breaks = false;
-    for (name, object) in world.store.list(BUDGETS.id, Some(&key.0)).filter(|(_, one)| budget::selects(one, &pod)) {
+    for (name, object) in state.store.list(BUDGETS.id, Some(&key.0)).filter(|(_, one)| budget::selects(one, &pod)) {
         let allowed = || object["status"]["disruptionsAllowed"].as_i64().unwrap_or(0);
         let left = left.entry(name.clone()).or_insert_with(allowed);
         *left -= 1;
@@ -115,9 +115,9 @@ fn breaks_a_budget(world: &World, key: &Key, left: &mut BTreeMap<Key, i64>) -> b
     breaks
 }
 
-fn end(world: &mut World, victim: &Key, by: &str, node: &str) {
-    let (now, minor) = (world.clock.stamp(), world.minor());
-    let pod = world.update(&PODS, victim, |pod| {
+fn preempt(state: &mut SandboxState, victim: &Key, by: &str, node: &str) {
+    let (now, minor) = (state.clock.stamp(), state.minor());
+    let pod = state.update(&PODS, victim, |pod| {
         let mut condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
             "message": "default-scheduler: preempting to accommodate a higher priority pod",
             "lastProbeTime": null, "lastTransitionTime": now});
@@ -130,7 +130,7 @@ fn end(world: &mut World, victim: &Key, by: &str, node: &str) {
     });
     if let Some(pod) = pod {
         let message = format!("Preempted by pod {by} on node {node}");
-        kubelet::event_by(world, "default-scheduler", &pod, "Normal", "Preempted", &message);
+        kubelet::event_by(state, "default-scheduler", &pod, "Normal", "Preempted", &message);
     }
-    deletes::pod_gracefully(world, victim, None);
+    deletes::pod_gracefully(state, victim, None);
 }

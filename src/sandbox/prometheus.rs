@@ -9,17 +9,17 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::clock::fnv;
-use super::meter::{Gauge, Meter};
+use super::meter::{CadvisorSample, Meter};
 use super::promql::{Expression, Selector, parse};
 use super::request;
-use super::world::World;
+use super::world::SandboxState;
 
 /// The lookback delta of an instant selector.
 const LOOKBACK: Duration = Duration::from_mins(5);
 
 /// How the Prometheus endpoint responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Answers {
+pub enum PrometheusMode {
     #[default]
     Normal,
     /// The connection is refused or dropped.
@@ -39,7 +39,7 @@ pub enum Answers {
 pub struct PrometheusConfig {
     /// Scrape interval.
     pub interval: Duration,
-    pub answers: Answers,
+    pub mode: PrometheusMode,
     /// Scraping stopped at this time.
     pub scraped_until: Option<Timestamp>,
     /// Metrics that ingestion drops.
@@ -54,7 +54,7 @@ impl Default for PrometheusConfig {
     fn default() -> Self {
         Self {
             interval: Duration::from_secs(15),
-            answers: Answers::Normal,
+            mode: PrometheusMode::Normal,
             scraped_until: None,
             dropped: Vec::new(),
             warnings: Vec::new(),
@@ -64,13 +64,13 @@ impl Default for PrometheusConfig {
 }
 
 /// An HTTP response.
-pub(super) struct Told {
+pub(super) struct PrometheusReply {
     pub code: u16,
     pub content_type: &'static str,
     pub body: Bytes,
 }
 
-impl Told {
+impl PrometheusReply {
     fn json(code: u16, value: &Value) -> Self {
         Self { code, content_type: "application/json", body: value.to_string().into() }
     }
@@ -86,16 +86,16 @@ impl Told {
 
 /// How a request reached Prometheus, with the path relative to its root.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Place<'a> {
-    Straight(&'a str),
+pub(super) enum PrometheusRoute<'a> {
+    Direct(&'a str),
     /// Through the API server's service proxy, which returns 503 if the backend is down.
     Proxied(&'a str),
 }
 
-impl Place<'_> {
-    fn refused(self) -> Option<Told> {
+impl PrometheusRoute<'_> {
+    fn refused(self) -> Option<PrometheusReply> {
         match self {
-            Self::Straight(_) => None,
+            Self::Direct(_) => None,
             Self::Proxied(_) => {
                 let message = "error trying to reach service: dial tcp 192.0.2.2:9090: connect: connection refused";
                 Some(status(503, "ServiceUnavailable", message))
@@ -104,17 +104,17 @@ impl Place<'_> {
     }
 }
 
-fn status(code: u16, reason: &str, message: &str) -> Told {
+fn status(code: u16, reason: &str, message: &str) -> PrometheusReply {
     let body = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": message,
         "reason": reason, "code": code});
-    Told::json(code, &body)
+    PrometheusReply::json(code, &body)
 }
 
 /// Routes a request for Prometheus: under `/prometheus`, or through the proxy of a Service with the Prometheus label.
 /// `None` for any other request.
-pub(super) fn below<'a>(world: &World, path: &'a str) -> Option<Result<Place<'a>, Told>> {
+pub(super) fn route<'a>(state: &SandboxState, path: &'a str) -> Option<Result<PrometheusRoute<'a>, PrometheusReply>> {
     if let Some(rest) = path.strip_prefix("/prometheus/") {
-        return Some(Ok(Place::Straight(rest)));
+        return Some(Ok(PrometheusRoute::Direct(rest)));
     }
     let rest = path.strip_prefix("/api/v1/namespaces/")?;
     let (namespace, rest) = rest.split_once("/services/")?;
@@ -122,47 +122,58 @@ pub(super) fn below<'a>(world: &World, path: &'a str) -> Option<Result<Place<'a>
     let service = service.strip_prefix("https:").unwrap_or(service);
     let name = service.split(':').next().unwrap_or_default();
     let key = (namespace.to_owned(), name.to_owned());
-    Some(match world.get(&super::registry::SERVICES, &key) {
+    Some(match state.get(&super::registry::SERVICES, &key) {
         None => Err(status(404, "NotFound", &format!("services {name:?} not found"))),
         Some(found) if found["metadata"]["labels"]["app.kubernetes.io/name"] != "prometheus" => {
             Err(status(503, "ServiceUnavailable", &format!("no endpoints available for service {name:?}")))
         }
-        Some(_) => Ok(Place::Proxied(rest)),
+        Some(_) => Ok(PrometheusRoute::Proxied(rest)),
     })
 }
 
 /// Handles a request. `None` drops the connection.
-pub(super) fn answer(world: &World, method: &str, place: Place<'_>, query: &str, body: &[u8]) -> Option<Told> {
+pub(super) fn handle(
+    state: &SandboxState,
+    method: &str,
+    place: PrometheusRoute<'_>,
+    query: &str,
+    body: &[u8],
+) -> Option<PrometheusReply> {
     let path = match place {
-        Place::Straight(path) | Place::Proxied(path) => path,
+        PrometheusRoute::Direct(path) | PrometheusRoute::Proxied(path) => path,
     };
-    match world.prometheus.answers {
-        Answers::Stopped => return place.refused(),
-        Answers::LoginPage => return Some(Told::plain(200, "text/html", "<!doctype html><title>Sign in</title>")),
-        Answers::Redirect => return Some(Told::plain(302, "text/html", "<a href=\"/login\">Found</a>.")),
-        Answers::TimedOut => {
-            return Some(Told::error(503, "timeout", "query timed out in expression evaluation"));
+    match state.prometheus.mode {
+        PrometheusMode::Stopped => return place.refused(),
+        PrometheusMode::LoginPage => {
+            return Some(PrometheusReply::plain(200, "text/html", "<!doctype html><title>Sign in</title>"));
         }
-        Answers::Normal | Answers::Truncated => {}
+        PrometheusMode::Redirect => {
+            return Some(PrometheusReply::plain(302, "text/html", "<a href=\"/login\">Found</a>."));
+        }
+        PrometheusMode::TimedOut => {
+            return Some(PrometheusReply::error(503, "timeout", "query timed out in expression evaluation"));
+        }
+        PrometheusMode::Normal | PrometheusMode::Truncated => {}
     }
     if path != "api/v1/query" {
-        return Some(Told::plain(404, "text/plain; charset=utf-8", "404 page not found\n"));
+        return Some(PrometheusReply::plain(404, "text/plain; charset=utf-8", "404 page not found\n"));
     }
     if !matches!(method, "GET" | "POST") {
-        return Some(Told::plain(405, "text/plain; charset=utf-8", "Method Not Allowed\n"));
+        return Some(PrometheusReply::plain(405, "text/plain; charset=utf-8", "Method Not Allowed\n"));
     }
     let mut params = request::query(query);
     params.extend(request::query(&String::from_utf8_lossy(body)));
-    let mut reply = evaluate(world, &params);
-    if world.prometheus.answers == Answers::Truncated {
+    let mut reply = evaluate(state, &params);
+    if state.prometheus.mode == PrometheusMode::Truncated {
         reply.body.truncate(reply.body.len() / 2);
     }
     Some(reply)
 }
 
-fn evaluate(world: &World, params: &BTreeMap<String, String>) -> Told {
-    let now = world.clock.wall();
-    let bad = |what: &str, why: &str| Told::error(400, "bad_data", &format!("invalid parameter {what:?}: {why}"));
+fn evaluate(state: &SandboxState, params: &BTreeMap<String, String>) -> PrometheusReply {
+    let now = state.clock.wall();
+    let bad =
+        |what: &str, why: &str| PrometheusReply::error(400, "bad_data", &format!("invalid parameter {what:?}: {why}"));
     let at = match params.get("time").map(|text| time(text).ok_or(text)) {
         None => now,
         Some(Ok(at)) => at,
@@ -178,15 +189,15 @@ fn evaluate(world: &World, params: &BTreeMap<String, String>) -> Told {
         Expression::Number(number) => ("scalar", json!([seconds(at), number.to_string()])),
         Expression::Select(selector) => {
             let kind = if selector.range.is_some() { "matrix" } else { "vector" };
-            (kind, select(world, &selector, at, now))
+            (kind, select(state, &selector, at, now))
         }
     };
     let mut body = json!({"status": "success", "data": {"resultType": kind, "result": result}});
     // The field is omitted when empty.
-    if !world.prometheus.warnings.is_empty() {
-        body["warnings"] = world.prometheus.warnings.clone().into();
+    if !state.prometheus.warnings.is_empty() {
+        body["warnings"] = state.prometheus.warnings.clone().into();
     }
-    Told::json(200, &body)
+    PrometheusReply::json(200, &body)
 }
 
 fn time(text: &str) -> Option<Timestamp> {
@@ -208,12 +219,12 @@ fn seconds(at: Timestamp) -> serde_json::Number {
 
 type Labels = BTreeMap<String, String>;
 
-fn select(world: &World, selector: &Selector, at: Timestamp, now: Timestamp) -> Value {
+fn select(state: &SandboxState, selector: &Selector, at: Timestamp, now: Timestamp) -> Value {
     let window = selector.range.unwrap_or(LOOKBACK);
     let mut found = BTreeMap::<Labels, Vec<(Timestamp, f64)>>::new();
-    for meter in world.meters.all().filter(|meter| may_fit(selector, meter)) {
-        let mut instances = BTreeMap::<String, Vec<(Timestamp, Gauge)>>::new();
-        for scraped in scrapes(world, meter, at, window, now) {
+    for meter in state.meters.all().filter(|meter| may_match(selector, meter)) {
+        let mut instances = BTreeMap::<String, Vec<(Timestamp, CadvisorSample)>>::new();
+        for scraped in scrapes(state, meter, at, window, now) {
             if let Some(gauge) = meter.scrape(scraped) {
                 instances.entry(gauge.id.clone()).or_default().push((scraped, gauge));
             }
@@ -221,10 +232,10 @@ fn select(world: &World, selector: &Selector, at: Timestamp, now: Timestamp) -> 
         for (id, gauges) in instances {
             for (metric, value) in METRICS {
                 let points = gauges.iter().filter_map(|(at, gauge)| Some((*at, value(gauge)?))).collect::<Vec<_>>();
-                let labels = labels(world, meter, &id, metric);
+                let labels = labels(state, meter, &id, metric);
                 let label = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
-                let fits = selector.matchers.iter().all(|matcher| matcher.fits(label(&matcher.label)));
-                if fits && !points.is_empty() && !world.prometheus.dropped.iter().any(|dropped| dropped == metric) {
+                let fits = selector.matchers.iter().all(|matcher| matcher.matches(label(&matcher.label)));
+                if fits && !points.is_empty() && !state.prometheus.dropped.iter().any(|dropped| dropped == metric) {
                     found.insert(labels, points);
                 }
             }
@@ -241,25 +252,25 @@ fn select(world: &World, selector: &Selector, at: Timestamp, now: Timestamp) -> 
 }
 
 /// A cheap prefilter, since most containers in a large cluster do not match.
-fn may_fit(selector: &Selector, meter: &Meter) -> bool {
+fn may_match(selector: &Selector, meter: &Meter) -> bool {
     let value = |label: &str| match label {
         "namespace" => Some(meter.namespace.as_str()),
         "pod" => Some(meter.pod.as_str()),
         "container" => Some(meter.container.as_str()),
         _ => None,
     };
-    selector.matchers.iter().all(|matcher| value(&matcher.label).is_none_or(|value| matcher.fits(value)))
+    selector.matchers.iter().all(|matcher| value(&matcher.label).is_none_or(|value| matcher.matches(value)))
 }
 
 /// The scrape times of a container's node in `(at - window, at]`.
 fn scrapes(
-    world: &World,
+    state: &SandboxState,
     meter: &Meter,
     at: Timestamp,
     window: Duration,
     now: Timestamp,
 ) -> impl Iterator<Item = Timestamp> + use<> {
-    let config = &world.prometheus;
+    let config = &state.prometheus;
     let interval = i64::try_from(config.interval.as_millis()).unwrap_or(i64::MAX).max(1);
     let offset = i64::try_from(fnv(&meter.node) % u64::try_from(interval).unwrap_or(1)).unwrap_or(0);
     let end = [Some(at), Some(now), config.scraped_until].into_iter().flatten().min().unwrap_or(at).as_millisecond();
@@ -271,7 +282,7 @@ fn scrapes(
         .filter_map(|ms| Timestamp::from_millisecond(ms).ok())
 }
 
-type Read = fn(&Gauge) -> Option<f64>;
+type Read = fn(&CadvisorSample) -> Option<f64>;
 
 /// The exported metrics and their accessors.
 const METRICS: [(&str, Read); 6] = [
@@ -284,7 +295,7 @@ const METRICS: [(&str, Read); 6] = [
     ("container_pressure_cpu_waiting_seconds_total", |gauge| Some(gauge.throttled_seconds)),
 ];
 
-fn labels(world: &World, meter: &Meter, id: &str, metric: &str) -> Labels {
+fn labels(state: &SandboxState, meter: &Meter, id: &str, metric: &str) -> Labels {
     let bare = id.rsplit('/').next().unwrap_or_default();
     let mut labels = Labels::from(
         [
@@ -300,6 +311,6 @@ fn labels(world: &World, meter: &Meter, id: &str, metric: &str) -> Labels {
         ]
         .map(|(name, value)| (name.to_owned(), value.to_owned())),
     );
-    labels.extend(world.prometheus.labels.clone());
+    labels.extend(state.prometheus.labels.clone());
     labels
 }

@@ -35,7 +35,7 @@ pub(super) enum Test {
 
 impl Matcher {
     /// An absent label matches as the empty string.
-    pub(super) fn fits(&self, value: &str) -> bool {
+    pub(super) fn matches(&self, value: &str) -> bool {
         match &self.test {
             Test::Equal => value == self.value,
             Test::NotEqual => value != self.value,
@@ -58,9 +58,9 @@ pub(super) fn parse(text: &str) -> Result<Expression, String> {
         return Ok(Expression::Number(number));
     }
     let mut parser = Parser { text, at: 0 };
-    let selector = parser.selector().ok_or_else(|| parser.complaint())?;
+    let selector = parser.selector().ok_or_else(|| parser.error())?;
     if parser.at < text.len() {
-        return Err(parser.complaint());
+        return Err(parser.error());
     }
     Ok(Expression::Select(selector))
 }
@@ -71,7 +71,7 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn complaint(&self) -> String {
+    fn error(&self) -> String {
         let rest = self.text[self.at..].chars().next();
         let found = rest.map_or_else(|| "end of input".to_owned(), |c| format!("character {c:?}"));
         format!("1:{}: parse error: unexpected {found}", self.at + 1)
@@ -173,7 +173,7 @@ mod tests {
 
     fn matches(pattern: &str, text: &str) -> bool {
         let Ok(Expression::Select(selector)) = parse(&format!("{{pod=~{pattern:?}}}")) else { panic!("{pattern}") };
-        selector.matchers[0].fits(text)
+        selector.matchers[0].matches(text)
     }
 
     #[test]

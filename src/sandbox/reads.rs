@@ -5,21 +5,21 @@ use std::sync::Arc;
 use base64::Engine as _;
 use serde_json::{Value, json};
 
-use super::answer::Failure;
-use super::request::Ask;
+use super::answer::StatusError;
+use super::request::ApiRequest;
 use super::selectors::{FieldSelector, LabelSelector};
 use super::storage::Key;
-use super::world::World;
+use super::world::SandboxState;
 
 /// A handler's result, before encoding.
 pub(super) enum Reply {
     Object { code: u16, object: Arc<Value> },
     List { items: Vec<Arc<Value>>, metadata: Value },
-    Watch(WatchFrom),
+    Watch(WatchStart),
 }
 
 /// The parameters of a watch.
-pub(super) struct WatchFrom {
+pub(super) struct WatchStart {
     pub version: u64,
     /// Objects to send as initial `ADDED` events.
     pub first: Vec<Arc<Value>>,
@@ -38,7 +38,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    fn of(req: &Ask) -> Result<Self, Failure> {
+    fn of(req: &ApiRequest) -> Result<Self, StatusError> {
         let mut fields = FieldSelector::parse(req.param("fieldSelector").unwrap_or(""), req.target.kind)?;
         if let Some(name) = &req.target.name {
             fields = FieldSelector::parse(&format!("metadata.name={name}"), req.target.kind)?;
@@ -57,27 +57,27 @@ impl Filter {
     }
 }
 
-pub(super) fn get(world: &World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn get(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let target = &req.target;
-    let found = world.store.get(target.kind.id, target.space(), target.name()).cloned();
-    let object = found.ok_or_else(|| Failure::not_found(target.kind, target.name()))?;
+    let found = state.store.get(target.kind.id, target.namespace_key(), target.name()).cloned();
+    let object = found.ok_or_else(|| StatusError::not_found(target.kind, target.name()))?;
     if target.sub.as_deref() == Some("scale") {
         return Ok(Reply::Object { code: 200, object: Arc::new(super::scale::of(&object)) });
     }
     Ok(Reply::Object { code: 200, object })
 }
 
-pub(super) fn list(world: &World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn list(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let filter = Filter::of(req)?;
     let id = req.target.kind.id;
     let limit = req.param("limit").and_then(|l| l.parse::<usize>().ok()).filter(|l| *l > 0);
-    let mut version = world.store.version();
-    let mut rest: Box<dyn Iterator<Item = (&Key, &Arc<Value>)>> = world.store.list(id, filter.namespace.as_deref());
+    let mut version = state.store.version();
+    let mut rest: Box<dyn Iterator<Item = (&Key, &Arc<Value>)>> = state.store.list(id, filter.namespace.as_deref());
     if let Some(token) = req.param("continue") {
         let (at, key) = read_token(token)?;
-        world.store.check_version(id, at).map_err(|_| token_expired())?;
+        state.store.check_version(id, at).map_err(|_| token_expired())?;
         version = at;
-        rest = world.store.after(id, &key);
+        rest = state.store.after(id, &key);
     }
     let mut matching = rest.filter(|((ns, _), object)| filter.passes(ns, object));
     let mut metadata = json!({});
@@ -103,19 +103,21 @@ fn token(version: u64, key: &Key) -> String {
     base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json!([version, key.0, key.1]).to_string())
 }
 
-fn read_token(token: &str) -> Result<(u64, Key), Failure> {
+fn read_token(token: &str) -> Result<(u64, Key), StatusError> {
     let read = || -> Option<(u64, Key)> {
         let bytes = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(token).ok()?;
         let (version, namespace, name) = serde_json::from_slice(&bytes).ok()?;
         Some((version, (namespace, name)))
     };
     read().ok_or_else(|| {
-        Failure::bad_request("invalid continue token: continue key is not valid: illegal base64 data at input byte 0")
+        StatusError::bad_request(
+            "invalid continue token: continue key is not valid: illegal base64 data at input byte 0",
+        )
     })
 }
 
-fn token_expired() -> Failure {
-    Failure::new(
+fn token_expired() -> StatusError {
+    StatusError::new(
         410,
         "Expired",
         "The provided continue parameter is too old to display a consistent list result. You must start a new list \
@@ -123,24 +125,24 @@ fn token_expired() -> Failure {
     )
 }
 
-pub(super) fn watch(world: &World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let filter = Filter::of(req)?;
     let kind = req.target.kind;
     let asked = req.param("resourceVersion").unwrap_or("");
     let version: u64 = if asked.is_empty() {
         0
     } else {
-        asked.parse().map_err(|_| Failure::bad_request(format!("Invalid value: {asked:?}: strconv.ParseUint")))?
+        asked.parse().map_err(|_| StatusError::bad_request(format!("Invalid value: {asked:?}: strconv.ParseUint")))?
     };
     let initial = req.flag("sendInitialEvents");
     let (version, first) = if version == 0 || initial {
-        let all = world.store.list(kind.id, filter.namespace.as_deref());
+        let all = state.store.list(kind.id, filter.namespace.as_deref());
         let first = all.filter(|((ns, _), o)| filter.passes(ns, o)).map(|(_, o)| o.clone()).collect();
-        (world.store.version(), first)
+        (state.store.version(), first)
     } else {
         (version, Vec::new())
     };
-    Ok(Reply::Watch(WatchFrom {
+    Ok(Reply::Watch(WatchStart {
         version,
         first,
         filter,

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::answer::Failure;
+use super::answer::StatusError;
 use super::route::Target;
 
 /// A request to a resource.
 #[derive(Clone, Debug)]
-pub(super) struct Ask {
+pub(super) struct ApiRequest {
     pub method: http::Method,
     pub target: Target,
     pub query: BTreeMap<String, String>,
@@ -20,7 +20,7 @@ pub(super) struct Ask {
     pub body: Bytes,
 }
 
-impl Ask {
+impl ApiRequest {
     pub(super) fn param(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str).filter(|v| !v.is_empty())
     }
@@ -60,7 +60,7 @@ impl Ask {
     }
 
     /// Whether this is a dry run. Values other than `All` are rejected.
-    pub(super) fn dry_run(&self, options: &str) -> Result<bool, Failure> {
+    pub(super) fn dry_run(&self, options: &str) -> Result<bool, StatusError> {
         match self.param("dryRun") {
             None => Ok(false),
             Some("All") => Ok(true),
@@ -68,7 +68,7 @@ impl Ask {
                 let message = format!("Unsupported value: [{other:?}]: supported values: \"All\"");
                 let cause =
                     super::answer::Cause { reason: "FieldValueNotSupported", message, field: "dryRun".to_owned() };
-                Err(Failure::invalid("meta.k8s.io", options, "", &[cause]))
+                Err(StatusError::invalid("meta.k8s.io", options, "", &[cause]))
             }
         }
     }
@@ -80,19 +80,19 @@ impl Ask {
     }
 
     /// Parses the body as JSON or YAML.
-    pub(super) fn object(&self) -> Result<Value, Failure> {
+    pub(super) fn object(&self) -> Result<Value, StatusError> {
         parse(&self.content_type, &self.body)
     }
 }
 
 /// Parses a body as JSON or YAML.
-pub(super) fn parse(content_type: &str, body: &[u8]) -> Result<Value, Failure> {
+pub(super) fn parse(content_type: &str, body: &[u8]) -> Result<Value, StatusError> {
     let wrong = |why: String| {
         let message = format!("the object provided is unrecognized (must be of type Object): {why}");
-        Failure::bad_request(message)
+        StatusError::bad_request(message)
     };
     if content_type.contains("protobuf") {
-        return Err(Failure::new(415, "UnsupportedMediaType", "the sandbox supports only JSON and YAML"));
+        return Err(StatusError::new(415, "UnsupportedMediaType", "the sandbox supports only JSON and YAML"));
     }
     if content_type.contains("yaml") {
         let text = std::str::from_utf8(body).map_err(|e| wrong(e.to_string()))?;

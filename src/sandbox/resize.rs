@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::answer::{Cause, Failure};
+use super::answer::{Cause, StatusError};
 use super::defaults;
 use super::{resources, whole_pod};
 
@@ -41,9 +41,9 @@ pub(super) fn prepare(old: &Value, written: &Value) -> Value {
 }
 
 /// Validates a resize and reports all causes together.
-pub(super) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), Failure> {
+pub(super) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), StatusError> {
     let name = old["metadata"]["name"].as_str().unwrap_or_default();
-    let refuse = |causes: &[Cause]| Err(Failure::invalid("", "Pod", name, causes));
+    let refuse = |causes: &[Cause]| Err(StatusError::invalid("", "Pod", name, causes));
     if old["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some() {
         return refuse(&[Cause::forbidden("", "static pods cannot be resized")]);
     }

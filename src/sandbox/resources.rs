@@ -75,7 +75,7 @@ pub(super) fn long_running(spec: &Value) -> impl Iterator<Item = (&Value, bool)>
 }
 
 /// The sum of the long-running containers, or an ordinary init container with the sidecars before it if that is larger.
-pub(super) fn together(spec: &Value, section: &str) -> Amounts {
+pub(super) fn aggregate(spec: &Value, section: &str) -> Amounts {
     let (mut sidecars, mut starting) = (Amounts::default(), Amounts::default());
     for container in spec["initContainers"].as_array().into_iter().flatten() {
         let with = sidecars.plus(amounts(&container["resources"], section));
@@ -90,7 +90,7 @@ pub(super) fn together(spec: &Value, section: &str) -> Amounts {
 }
 
 /// The pod-level requests where set, else `otherwise`.
-pub(super) fn whole(own: &Value, otherwise: Amounts) -> Amounts {
+pub(super) fn pod_level_requests(own: &Value, otherwise: Amounts) -> Amounts {
     let of = |resource| amount(own, "requests", resource).unwrap_or_else(|| otherwise.get(resource));
     Amounts { cpu: of("cpu"), memory: of("memory") }
 }
@@ -98,7 +98,7 @@ pub(super) fn whole(own: &Value, otherwise: Amounts) -> Amounts {
 /// A pod's effective requests: pod-level or aggregate container requests, plus overhead.
 pub(super) fn pod_requests(spec: &Value) -> Amounts {
     let overhead = |resource| amount(spec, "overhead", resource).unwrap_or(0);
-    whole(&spec["resources"], together(spec, "requests"))
+    pod_level_requests(&spec["resources"], aggregate(spec, "requests"))
         .plus(Amounts { cpu: overhead("cpu"), memory: overhead("memory") })
 }
 

@@ -33,7 +33,7 @@ pub(super) struct Target {
 
 impl Target {
     /// The namespace, or an empty string for cluster-scoped objects.
-    pub(super) fn space(&self) -> &str {
+    pub(super) fn namespace_key(&self) -> &str {
         self.namespace.as_deref().unwrap_or_default()
     }
 

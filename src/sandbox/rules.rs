@@ -47,12 +47,12 @@ pub struct Behaviour {
     pub metrics_lag: Duration,
     /// Prometheus does not scrape the pod (`unscraped`).
     pub unscraped: bool,
-    /// The kubelet admits a resize and never actuates it (`stubborn`).
-    pub stubborn: bool,
+    /// The kubelet admits a resize and never actuates it (`never_actuates`).
+    pub never_actuates: bool,
     /// The kubelet reports admission and actuation in one status update, as it does under load (`coalesces`).
     pub coalesces: bool,
-    /// The kubelet ignores spec changes (`deaf`).
-    pub deaf: bool,
+    /// The kubelet ignores spec changes (`ignores_updates`).
+    pub ignores_updates: bool,
     /// The containers crash this long after a resize, repeatedly, until their initial resources are restored
     /// (`crash-after-resize`).
     pub crash_after_resize: Option<Duration>,
@@ -89,9 +89,9 @@ impl Default for Behaviour {
             image_pull_fails: false,
             metrics_lag: Duration::from_secs(10),
             unscraped: false,
-            stubborn: false,
+            never_actuates: false,
             coalesces: false,
-            deaf: false,
+            ignores_updates: false,
             crash_after_resize: None,
             oom_after_resize: None,
             unready_after_resize: false,
@@ -125,9 +125,9 @@ impl Behaviour {
             "image-pull-fails" => self.image_pull_fails = yes,
             "metrics-lag" => set(&mut self.metrics_lag),
             "unscraped" => self.unscraped = yes,
-            "stubborn" => self.stubborn = yes,
+            "stubborn" => self.never_actuates = yes,
             "coalesces" => self.coalesces = yes,
-            "deaf" => self.deaf = yes,
+            "deaf" => self.ignores_updates = yes,
             "crash-after-resize" => self.crash_after_resize = time(),
             "oom-after-resize" => self.oom_after_resize = time(),
             "unready-after-resize" => self.unready_after_resize = yes,
@@ -195,11 +195,11 @@ mod tests {
     #[test]
     fn annotations_win_over_rules_and_rules_over_the_default() {
         let mut rules = Rules::new(Behaviour::default());
-        rules.add("a", "web-", Arc::new(|b| (b.stubborn, b.memory_usage) = (true, 1)));
+        rules.add("a", "web-", Arc::new(|b| (b.never_actuates, b.memory_usage) = (true, 1)));
         let pod = json!({"metadata": {"namespace": "a", "name": "web-1",
             "annotations": {"sandbox.kapr.dev/memory-usage": "48Mi", "sandbox.kapr.dev/crash-after-resize": "5s"}}});
         let behaviour = rules.of(&pod);
-        assert_eq!((behaviour.stubborn, behaviour.memory_usage), (true, 48 << 20));
+        assert_eq!((behaviour.never_actuates, behaviour.memory_usage), (true, 48 << 20));
         assert_eq!(behaviour.crash_after_resize, Some(Duration::from_secs(5)));
         let other = json!({"metadata": {"namespace": "b", "name": "web-1"}});
         assert_eq!(rules.of(&other), Behaviour::default());

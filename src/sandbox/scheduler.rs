@@ -2,46 +2,46 @@
 
 use serde_json::{Value, json};
 
-use super::kubelet::{self, NodeRun};
+use super::kubelet::{self, KubeletNode};
 use super::registry::PODS;
 use super::resources;
 use super::storage::Key;
-use super::world::{World, condition, is_deleting};
+use super::world::{SandboxState, condition, is_deleting};
 
 /// Binds a pod to a node, or marks it unschedulable.
-pub(super) fn schedule(world: &mut World, key: &Key) {
-    let Some(pod) = world.get(&PODS, key) else {
-        world.kubelets.unscheduled.remove(key);
+pub(super) fn schedule(state: &mut SandboxState, key: &Key) {
+    let Some(pod) = state.get(&PODS, key) else {
+        state.kubelets.unscheduled.remove(key);
         return;
     };
     if !pod["spec"]["nodeName"].is_null() {
         return;
     }
     if is_deleting(&pod) {
-        world.remove(&PODS, key);
+        state.remove(&PODS, key);
         return;
     }
     let want = resources::pod_requests(&pod["spec"]);
-    let only = meant_for(&pod);
+    let only = pinned_node(&pod);
     let found =
-        world.kubelets.nodes.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)).find(|(_, node)| {
+        state.kubelets.nodes.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)).find(|(_, node)| {
             let free = node.allocatable.minus(node.reserved);
             admits(node, &pod) && node.pods < node.pods_allowed && want.fits(free)
         });
     match found.map(|(name, _)| name.clone()) {
-        Some(node) => bind(world, key, &node),
-        None => refuse(world, key, &pod),
+        Some(node) => bind(state, key, &node),
+        None => mark_unschedulable(state, key, &pod),
     }
 }
 
 /// The node that a DaemonSet pod is pinned to.
-pub(super) fn meant_for(pod: &Value) -> Option<&str> {
+pub(super) fn pinned_node(pod: &Value) -> Option<&str> {
     let required = &pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
     required["nodeSelectorTerms"][0]["matchFields"][0]["values"][0].as_str()
 }
 
 /// Whether a node is eligible for a pod, ignoring capacity.
-pub(super) fn admits(node: &NodeRun, pod: &Value) -> bool {
+pub(super) fn admits(node: &KubeletNode, pod: &Value) -> bool {
     let selector = pod["spec"]["nodeSelector"].as_object();
     let selected = selector.into_iter().flatten().all(|(key, value)| node.labels.get(key) == Some(value));
     let tolerations = || pod["spec"]["tolerations"].as_array().into_iter().flatten();
@@ -53,15 +53,15 @@ pub(super) fn admits(node: &NodeRun, pod: &Value) -> bool {
 }
 
 /// Binds a pod to a node.
-pub(super) fn bind(world: &mut World, key: &Key, node: &str) {
-    let (now, minor) = (world.clock.stamp(), world.minor());
-    world.kubelets.unscheduled.remove(key);
-    world.update(&PODS, key, |pod| {
+pub(super) fn bind(state: &mut SandboxState, key: &Key, node: &str) {
+    let (now, minor) = (state.clock.stamp(), state.minor());
+    state.kubelets.unscheduled.remove(key);
+    state.update(&PODS, key, |pod| {
         pod["spec"]["nodeName"] = node.into();
         pod["status"]["conditions"] = json!([scheduled(pod, "True", &now, minor)]);
     });
     // Reserve its requests before the next pod is scheduled.
-    kubelet::read(world, key);
+    kubelet::sync_pod(state, key);
 }
 
 fn scheduled(pod: &Value, status: &str, now: &str, minor: u32) -> Value {
@@ -76,12 +76,12 @@ fn scheduled(pod: &Value, status: &str, now: &str, minor: u32) -> Value {
     entry
 }
 
-fn refuse(world: &mut World, key: &Key, pod: &Value) {
-    let (now, minor, nodes) = (world.clock.stamp(), world.minor(), world.kubelets.nodes.len());
-    world.kubelets.unscheduled.insert(key.clone());
+fn mark_unschedulable(state: &mut SandboxState, key: &Key, pod: &Value) {
+    let (now, minor, nodes) = (state.clock.stamp(), state.minor(), state.kubelets.nodes.len());
+    state.kubelets.unscheduled.insert(key.clone());
     let want = resources::pod_requests(&pod["spec"]);
     let lacks = |cpu: bool| {
-        let short = world.kubelets.nodes.values().filter(|n| {
+        let short = state.kubelets.nodes.values().filter(|n| {
             let free = n.allocatable.minus(n.reserved);
             if cpu { want.cpu > free.cpu } else { want.memory > free.memory }
         });
@@ -94,7 +94,7 @@ fn refuse(world: &mut World, key: &Key, pod: &Value) {
         }
     }
     let message = format!("0/{nodes} nodes are available: {}.", reasons.join(", "));
-    world.update(&PODS, key, |pod| {
+    state.update(&PODS, key, |pod| {
         let mut entry = scheduled(pod, "False", &now, minor);
         entry["reason"] = "Unschedulable".into();
         entry["message"] = message.into();

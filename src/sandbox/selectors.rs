@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::answer::Failure;
+use super::answer::StatusError;
 use super::registry::Kind;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -21,7 +21,7 @@ pub(super) struct LabelSelector(Vec<Rule>);
 
 impl LabelSelector {
     /// The text form of a query: `a=b,c!=d,e in (f,g),h,!i`.
-    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+    pub(super) fn parse(text: &str) -> Result<Self, StatusError> {
         split_outside(text).into_iter().map(|part| rule(part.trim())).collect::<Result<_, _>>().map(Self)
     }
 
@@ -82,7 +82,7 @@ fn split_outside(text: &str) -> Vec<&str> {
     parts
 }
 
-fn rule(part: &str) -> Result<Rule, Failure> {
+fn rule(part: &str) -> Result<Rule, StatusError> {
     let set = |key: &str, values: &str| {
         let inner = values.trim().trim_start_matches('(').trim_end_matches(')');
         (key.trim().to_owned(), inner.split(',').map(|v| v.trim().to_owned()).collect::<BTreeSet<_>>())
@@ -104,7 +104,7 @@ fn rule(part: &str) -> Result<Rule, Failure> {
     };
     let (Rule::In(key, _) | Rule::NotIn(key, _) | Rule::Exists(key) | Rule::Absent(key)) = &rule;
     if key.is_empty() || key.contains([' ', '(', ')', '=']) {
-        return Err(Failure::bad_request("found '==', expected: !, identifier, or 'end of string'"));
+        return Err(StatusError::bad_request("found '==', expected: !, identifier, or 'end of string'"));
     }
     Ok(rule)
 }
@@ -114,18 +114,19 @@ fn rule(part: &str) -> Result<Rule, Failure> {
 pub(super) struct FieldSelector(Vec<(String, String, bool)>);
 
 impl FieldSelector {
-    pub(super) fn parse(text: &str, kind: &Kind) -> Result<Self, Failure> {
+    pub(super) fn parse(text: &str, kind: &Kind) -> Result<Self, StatusError> {
         let mut rules = Vec::new();
         for part in text.split(',').filter(|p| !p.is_empty()) {
             let (path, value, equal) = if let Some((path, value)) = part.split_once("!=") {
                 (path, value, false)
             } else {
                 let found = part.split_once("==").or_else(|| part.split_once('='));
-                let (path, value) = found.ok_or_else(|| Failure::bad_request(format!("invalid selector: {part:?}")))?;
+                let (path, value) =
+                    found.ok_or_else(|| StatusError::bad_request(format!("invalid selector: {part:?}")))?;
                 (path, value, true)
             };
             if !supported(kind, path) {
-                return Err(Failure::bad_request(format!("field label not supported: {path}")));
+                return Err(StatusError::bad_request(format!("field label not supported: {path}")));
             }
             rules.push((path.to_owned(), value.to_owned(), equal));
         }

@@ -12,14 +12,14 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
-use super::access::{self, Denied};
-use super::answer::Failure;
-use super::encode::Form;
-use super::interceptor::{ConnectionLost, Fault, Interceptor, Phase, Seen, WatchEnd};
+use super::access::{self, DenyRule};
+use super::answer::StatusError;
+use super::encode::ResponseFormat;
+use super::interceptor::{ConnectionLost, Fault, Interceptor, LoggedRequest, Phase, WatchEnd};
 use super::reads::{self, Reply};
-use super::request::{self, Ask};
+use super::request::{self, ApiRequest};
 use super::route::{Route, Target, route};
-use super::world::World;
+use super::world::SandboxState;
 use super::{SandboxConfig, controllers, deletes, discovery, eviction, kubelet, prometheus, writes};
 
 /// A response body: bytes or a watch stream.
@@ -27,12 +27,12 @@ pub type SandboxBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
 /// The state shared by all handles of a sandbox.
 pub(super) struct Shared {
-    world: Mutex<World>,
+    world: Mutex<SandboxState>,
     wake: Arc<Notify>,
     versions: watch::Receiver<u64>,
-    pub(super) denied: Mutex<Vec<Denied>>,
+    pub(super) denied: Mutex<Vec<DenyRule>>,
     pub(super) interceptor: Mutex<Option<Interceptor>>,
-    pub(super) log: Mutex<Vec<Seen>>,
+    pub(super) log: Mutex<Vec<LoggedRequest>>,
 }
 
 impl Drop for Shared {
@@ -47,12 +47,12 @@ impl Shared {
         let wake = Arc::new(Notify::new());
         let (sender, versions) = watch::channel(0);
         let denied = Mutex::new(config.denied.clone());
-        let world = Mutex::new(World::new(config, wake.clone(), sender));
+        let world = Mutex::new(SandboxState::new(config, wake.clone(), sender));
         let (interceptor, log) = (Mutex::default(), Mutex::default());
         let shared = Arc::new(Self { world, wake: wake.clone(), versions, denied, interceptor, log });
         let weak = Arc::downgrade(&shared);
         tokio::spawn(async move {
-            while let Some(next) = weak.upgrade().map(|shared| shared.turn()) {
+            while let Some(next) = weak.upgrade().map(|shared| shared.run_batch()) {
                 match next {
                     Next::Now => tokio::task::yield_now().await,
                     Next::At(at) => {
@@ -66,7 +66,7 @@ impl Shared {
     }
 
     /// Calls `with` while holding the state lock.
-    pub(super) fn world<T>(&self, with: impl FnOnce(&mut World) -> T) -> T {
+    pub(super) fn world<T>(&self, with: impl FnOnce(&mut SandboxState) -> T) -> T {
         with(&mut self.world.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -74,7 +74,7 @@ impl Shared {
         self.versions.clone()
     }
 
-    fn turn(&self) -> Next {
+    fn run_batch(&self) -> Next {
         /// Work items to process before yielding to requests.
         const PIECES: usize = 256;
         self.world(|world| {
@@ -91,7 +91,7 @@ impl Shared {
         })
     }
 
-    fn fault(&self, phase: Phase, seen: &Seen) -> Fault {
+    fn fault(&self, phase: Phase, seen: &LoggedRequest) -> Fault {
         let hook = self.interceptor.lock().unwrap_or_else(PoisonError::into_inner).clone();
         hook.map_or(Fault::None, |hook| hook(phase, seen))
     }
@@ -101,13 +101,13 @@ impl Shared {
         self: Arc<Self>,
         request: Request<Bytes>,
     ) -> Result<Response<SandboxBody>, ConnectionLost> {
-        let mut seen = self.note(&request);
+        let mut seen = self.log_request(&request);
         if let Some(answer) = perform(self.fault(Phase::Before, &seen)).await? {
             return Ok(answer);
         }
         let response = match self.metrics(&request) {
             Some(answered) => answered?,
-            None => self.clone().answer(request),
+            None => self.clone().dispatch(request),
         };
         seen.status = response.status().as_u16();
         {
@@ -117,16 +117,16 @@ impl Shared {
             }
         }
         match self.fault(Phase::After(seen.status), &seen) {
-            Fault::Cut if !seen.is_watch() => Ok(cut(response).await),
-            Fault::End(after, how) if seen.is_watch() => Ok(ending(response, after, how)),
+            Fault::Truncate if !seen.is_watch() => Ok(truncate(response).await),
+            Fault::End(after, how) if seen.is_watch() => Ok(end_watch(response, after, how)),
             fault => Ok(perform(fault).await?.unwrap_or(response)),
         }
     }
 
-    fn note(&self, request: &Request<Bytes>) -> Seen {
+    fn log_request(&self, request: &Request<Bytes>) -> LoggedRequest {
         let header = |name| request.headers().get(name).and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
         let mut log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
-        let seen = Seen {
+        let seen = LoggedRequest {
             number: log.last().map_or(0, |s| s.number) + 1,
             method: request.method().to_string(),
             path: request.uri().path().to_owned(),
@@ -143,8 +143,8 @@ impl Shared {
     fn metrics(&self, request: &Request<Bytes>) -> Option<Result<Response<SandboxBody>, ConnectionLost>> {
         let (method, uri) = (request.method().as_str(), request.uri());
         let reply = self.world(|world| {
-            Some(match prometheus::below(world, uri.path())? {
-                Ok(place) => prometheus::answer(world, method, place, uri.query().unwrap_or_default(), request.body()),
+            Some(match prometheus::route(world, uri.path())? {
+                Ok(place) => prometheus::handle(world, method, place, uri.query().unwrap_or_default(), request.body()),
                 Err(reply) => Some(reply),
             })
         })?;
@@ -152,19 +152,19 @@ impl Shared {
         Some(answered.map(|reply| response(reply.code, reply.content_type, Full::new(reply.body).boxed_unsync())))
     }
 
-    fn answer(self: Arc<Self>, request: Request<Bytes>) -> Response<SandboxBody> {
+    fn dispatch(self: Arc<Self>, request: Request<Bytes>) -> Response<SandboxBody> {
         let (parts, body) = request.into_parts();
         match route(parts.uri.path()) {
             Route::Objects(target) if !self.world(|world| world.config.serves(target.kind)) => {
                 let group = self.world(|world| discovery::group(&world.config, target.kind.group));
-                self.fixed(if group.is_some() { Route::NoResource } else { Route::Nothing })
+                self.handle_non_resource(if group.is_some() { Route::NoResource } else { Route::Nothing })
             }
             Route::Objects(target) => self.objects(&parts, target, body).unwrap_or_else(|f| failed(&f)),
-            other => self.fixed(other),
+            other => self.handle_non_resource(other),
         }
     }
 
-    fn fixed(&self, route: Route) -> Response<SandboxBody> {
+    fn handle_non_resource(&self, route: Route) -> Response<SandboxBody> {
         let config = self.world(|world| world.config.clone());
         let found = match route {
             Route::CoreVersions => Some(discovery::core_versions()),
@@ -173,7 +173,7 @@ impl Shared {
             Route::Resources(group, version) => discovery::resources(&config, &group, &version),
             Route::Version => Some(discovery::version(config.version)),
             Route::Health => return plain(200, "ok"),
-            Route::NoResource => return failed(&Failure::no_such_resource()),
+            Route::NoResource => return failed(&StatusError::no_such_resource()),
             Route::Nothing | Route::Objects(_) => None,
         };
         found.map_or_else(|| plain(404, "404 page not found\n"), |value| json_response(200, value.to_string().into()))
@@ -184,9 +184,9 @@ impl Shared {
         parts: &http::request::Parts,
         target: Target,
         body: Bytes,
-    ) -> Result<Response<SandboxBody>, Failure> {
+    ) -> Result<Response<SandboxBody>, StatusError> {
         let header = |name| parts.headers.get(name).and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
-        let req = Ask {
+        let req = ApiRequest {
             method: parts.method.clone(),
             target,
             query: request::query(parts.uri.query().unwrap_or_default()),
@@ -202,12 +202,12 @@ impl Shared {
             return Ok(json_response(201, review.to_string().into()));
         }
         access::check(&denied, &req)?;
-        let form = Form::of(&req.accept, req.param("includeObject"));
+        let form = ResponseFormat::of(&req.accept, req.param("includeObject"));
         let (reply, now) = self.world(|world| (perform_verb(world, &req), world.clock.wall().as_second()));
         Ok(match reply? {
             Reply::Object { code, object } => {
                 let mut bytes = Vec::new();
-                let form = if req.target.sub.is_some() { Form::Whole } else { form };
+                let form = if req.target.sub.is_some() { ResponseFormat::Full } else { form };
                 form.write_one(kind, &object, now, &mut bytes);
                 json_response(code, bytes.into())
             }
@@ -231,30 +231,30 @@ enum Next {
     WhenWoken,
 }
 
-fn perform_verb(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+fn perform_verb(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let (named, sub) = (req.target.name.is_some(), req.target.sub.as_deref());
     match (req.method.as_str(), named, sub) {
-        ("GET", _, None) if req.is_watch() => reads::watch(world, req),
-        ("GET", true, _) => reads::get(world, req),
-        ("GET", false, None) => reads::list(world, req),
-        ("POST", true, Some("eviction")) => eviction::evict(world, req),
-        ("POST", true, Some("binding")) => bind(world, req),
-        ("POST", false, None) => writes::create(world, req),
-        ("PUT", true, _) => writes::update(world, req),
-        ("PATCH", true, _) => writes::patch(world, req),
-        ("DELETE", true, None) => deletes::delete(world, req),
-        ("DELETE", false, None) => deletes::delete_collection(world, req),
-        _ => Err(Failure::method_not_allowed()),
+        ("GET", _, None) if req.is_watch() => reads::watch(state, req),
+        ("GET", true, _) => reads::get(state, req),
+        ("GET", false, None) => reads::list(state, req),
+        ("POST", true, Some("eviction")) => eviction::evict(state, req),
+        ("POST", true, Some("binding")) => bind(state, req),
+        ("POST", false, None) => writes::create(state, req),
+        ("PUT", true, _) => writes::update(state, req),
+        ("PATCH", true, _) => writes::patch(state, req),
+        ("DELETE", true, None) => deletes::delete(state, req),
+        ("DELETE", false, None) => deletes::delete_collection(state, req),
+        _ => Err(StatusError::method_not_allowed()),
     }
 }
 
-fn bind(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+fn bind(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let binding = req.object()?;
-    let key = (req.target.space().to_owned(), req.target.name().to_owned());
-    if world.get(req.target.kind, &key).is_none() {
-        return Err(Failure::not_found(req.target.kind, &key.1));
+    let key = (req.target.namespace_key().to_owned(), req.target.name().to_owned());
+    if state.get(req.target.kind, &key).is_none() {
+        return Err(StatusError::not_found(req.target.kind, &key.1));
     }
-    super::scheduler::bind(world, &key, binding["target"]["name"].as_str().unwrap_or_default());
+    super::scheduler::bind(state, &key, binding["target"]["name"].as_str().unwrap_or_default());
     let done =
         serde_json::json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
     Ok(Reply::Object { code: 201, object: Arc::new(done) })
@@ -262,12 +262,12 @@ fn bind(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
 
 async fn perform(fault: Fault) -> Result<Option<Response<SandboxBody>>, ConnectionLost> {
     match fault {
-        Fault::None | Fault::Cut | Fault::End(..) => Ok(None),
+        Fault::None | Fault::Truncate | Fault::End(..) => Ok(None),
         Fault::Delay(wait) => {
             tokio::time::sleep(wait).await;
             Ok(None)
         }
-        Fault::Answer(failure) => Ok(Some(failed(&failure))),
+        Fault::Error(failure) => Ok(Some(failed(&failure))),
         Fault::Drop => Err(ConnectionLost),
         Fault::Hang => {
             // Hang until the caller gives up.
@@ -295,7 +295,7 @@ fn plain(code: u16, text: &'static str) -> Response<SandboxBody> {
     response(code, "text/plain; charset=utf-8", Full::new(Bytes::from_static(text.as_bytes())).boxed_unsync())
 }
 
-fn failed(failure: &Failure) -> Response<SandboxBody> {
+fn failed(failure: &StatusError) -> Response<SandboxBody> {
     let mut response = json_response(failure.code, Value::to_string(&failure.body()).into());
     if let Some(seconds) = failure.retry_after {
         response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
@@ -304,20 +304,20 @@ fn failed(failure: &Failure) -> Response<SandboxBody> {
 }
 
 /// Truncates a response to its first half.
-async fn cut(response: Response<SandboxBody>) -> Response<SandboxBody> {
+async fn truncate(response: Response<SandboxBody>) -> Response<SandboxBody> {
     let (parts, body) = response.into_parts();
     let bytes = body.collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
     Response::from_parts(parts, Full::new(bytes.slice(..bytes.len() / 2)).boxed_unsync())
 }
 
 /// Ends a watch early.
-fn ending(response: Response<SandboxBody>, after: Duration, how: WatchEnd) -> Response<SandboxBody> {
+fn end_watch(response: Response<SandboxBody>, after: Duration, how: WatchEnd) -> Response<SandboxBody> {
     let (parts, body) = response.into_parts();
     let last = match how {
         WatchEnd::Closed => String::new(),
         WatchEnd::HalfLine => r#"{"type":"MODIFIED","object":{"kind":"Po"#.to_owned(),
         WatchEnd::Expired => {
-            let status = Failure::new(410, "Expired", "too old resource version: 1 (2)").body();
+            let status = StatusError::new(410, "Expired", "too old resource version: 1 (2)").body();
             format!("{}\n", serde_json::json!({"type": "ERROR", "object": status}))
         }
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::answer::Failure;
+use super::answer::StatusError;
 
 /// Namespace (empty for cluster-wide objects) and name.
 pub(super) type Key = (String, String);
@@ -134,15 +134,15 @@ impl Storage {
     }
 
     /// Returns 410 if changes after `version` have been compacted.
-    pub(super) fn check_version(&self, id: &str, version: u64) -> Result<(), Failure> {
+    pub(super) fn check_version(&self, id: &str, version: u64) -> Result<(), StatusError> {
         match self.tables.get(id) {
-            Some(table) if version < table.dropped => Err(Failure::expired(version, table.dropped)),
+            Some(table) if version < table.dropped => Err(StatusError::expired(version, table.dropped)),
             _ => Ok(()),
         }
     }
 
     /// The changes of a resource after a version.
-    pub(super) fn since(&self, id: &str, version: u64) -> Result<Vec<Change>, Failure> {
+    pub(super) fn since(&self, id: &str, version: u64) -> Result<Vec<Change>, StatusError> {
         self.check_version(id, version)?;
         let Some(table) = self.tables.get(id) else { return Ok(Vec::new()) };
         let from = table.log.partition_point(|c| c.version <= version);

@@ -47,7 +47,7 @@ async fn first_pod(sandbox: &Sandbox) -> (Api<Pod>, Pod) {
     (pods, pod)
 }
 
-fn status<'a>(view: &'a View, name: &str) -> &'a Value {
+fn status<'a>(view: &'a ClusterSnapshot, name: &str) -> &'a Value {
     &view.get("pods", "default", name).expect("the pod is there")["status"]
 }
 
@@ -59,7 +59,7 @@ async fn a_deployment_comes_up_and_rolls() {
     assert_eq!(web["status"]["readyReplicas"], 3);
     let changed = deployment(3).replace("web:1", "web:2");
     sandbox.apply_yaml(&changed).await.expect("the update is accepted");
-    let rolled = |view: &View| {
+    let rolled = |view: &ClusterSnapshot| {
         let pods = view.list("pods", "default");
         pods.len() == 3
             && view.ready_pods("default", "web-") == 3
@@ -74,7 +74,8 @@ async fn deleted_pods_are_replaced_and_scaling_works() {
     let (pods, pod) = first_pod(&sandbox).await;
     let name = pod.metadata.name.expect("a name");
     pods.delete(&name, &kube::api::DeleteParams::default()).await.expect("a deletion");
-    let replaced = |v: &View| v.ready_pods("default", "web-") == 2 && v.get("pods", "default", &name).is_none();
+    let replaced =
+        |v: &ClusterSnapshot| v.ready_pods("default", "web-") == 2 && v.get("pods", "default", &name).is_none();
     sandbox.wait_until(MINUTE, replaced).await.expect("a new pod");
     let deployments: Api<k8s_openapi::api::apps::v1::Deployment> = Api::default_namespaced(sandbox.client());
     let scale = Patch::Merge(json!({"spec": {"replicas": 5}}));
@@ -89,13 +90,13 @@ async fn a_resize_shows_the_old_resources_under_the_new_generation_first() {
     let name = pod.metadata.name.expect("a name");
     let answer = pods.patch_resize(&name, &PatchParams::default(), &cpu("200m")).await.expect("a resize");
     assert_eq!(answer.metadata.generation, Some(2));
-    let seen = |v: &View| status(v, &name)["observedGeneration"] == 2;
+    let seen = |v: &ClusterSnapshot| status(v, &name)["observedGeneration"] == 2;
     let view = sandbox.wait_until(MINUTE, seen).await.expect("the kubelet sees it");
     let early = status(&view, &name);
     assert_eq!(early["conditions"][0]["type"], "PodResizeInProgress");
     assert_eq!(early["containerStatuses"][0]["resources"]["requests"]["cpu"], "100m");
     assert_eq!(early["containerStatuses"][0]["allocatedResources"]["cpu"], "200m");
-    let done = |v: &View| status(v, &name)["containerStatuses"][0]["resources"]["requests"]["cpu"] == "200m";
+    let done = |v: &ClusterSnapshot| status(v, &name)["containerStatuses"][0]["resources"]["requests"]["cpu"] == "200m";
     let view = sandbox.wait_until(MINUTE, done).await.expect("the resize is applied");
     assert_eq!(status(&view, &name)["conditions"][0]["type"], "PodReadyToStartContainers");
 }
@@ -114,14 +115,15 @@ async fn a_deferred_resize_proceeds_when_another_pod_shrinks() {
         .filter_map(|p| p.metadata.name)
         .collect();
     pods.patch_resize(&names[0], &PatchParams::default(), &cpu("300m")).await.expect("a resize");
-    let deferred = |v: &View| status(v, &names[0])["conditions"][0]["reason"] == "Deferred";
+    let deferred = |v: &ClusterSnapshot| status(v, &names[0])["conditions"][0]["reason"] == "Deferred";
     let view = sandbox.wait_until(MINUTE, deferred).await.expect("it waits");
     assert_eq!(
         status(&view, &names[0])["conditions"][0]["message"],
         "Node didn't have enough resource: cpu, requested: 300, used: 100, capacity: 350"
     );
     pods.patch_resize(&names[1], &PatchParams::default(), &cpu("50m")).await.expect("a resize");
-    let done = |v: &View| status(v, &names[0])["containerStatuses"][0]["resources"]["requests"]["cpu"] == "300m";
+    let done =
+        |v: &ClusterSnapshot| status(v, &names[0])["containerStatuses"][0]["resources"]["requests"]["cpu"] == "300m";
     sandbox.wait_until(MINUTE, done).await.expect("it proceeds");
 }
 
@@ -132,8 +134,9 @@ async fn a_crash_after_a_resize_recovers_on_rollback() {
     let (pods, pod) = first_pod(&sandbox).await;
     let name = pod.metadata.name.expect("a name");
     pods.patch_resize(&name, &PatchParams::default(), &cpu("200m")).await.expect("a resize");
-    let looping =
-        |v: &View| status(v, &name)["containerStatuses"][0]["state"]["waiting"]["reason"] == "CrashLoopBackOff";
+    let looping = |v: &ClusterSnapshot| {
+        status(v, &name)["containerStatuses"][0]["state"]["waiting"]["reason"] == "CrashLoopBackOff"
+    };
     sandbox.wait_until(MINUTE, looping).await.expect("it crashes twice");
     pods.patch_resize(&name, &PatchParams::default(), &cpu("100m")).await.expect("a resize");
     sandbox.wait_until(MINUTE, |v| v.ready_pods("default", "web-") == 1).await.expect("it is healthy again");
@@ -144,7 +147,7 @@ async fn the_interceptor_fails_drops_and_counts() {
     let sandbox = with_web(1, SandboxConfig::default()).await;
     sandbox.clear_requests();
     sandbox.intercept(Some(Arc::new(|phase, seen| match (phase, seen.method.as_str()) {
-        (Phase::Before, "PATCH") => Fault::Answer(Failure::new(503, "ServiceUnavailable", "later")),
+        (Phase::Before, "PATCH") => Fault::Error(StatusError::new(503, "ServiceUnavailable", "later")),
         (Phase::After(_), "GET") => Fault::Drop,
         _ => Fault::None,
     })));
@@ -158,7 +161,7 @@ async fn the_interceptor_fails_drops_and_counts() {
 
 #[tokio::test(start_paused = true)]
 async fn the_same_seed_gives_the_same_names() {
-    let names = |view: View| -> Vec<Value> {
+    let names = |view: ClusterSnapshot| -> Vec<Value> {
         view.list("pods", "default").iter().map(|p| p["metadata"]["uid"].clone()).collect()
     };
     let one = names(with_web(3, SandboxConfig::default()).await.view());
@@ -297,6 +300,6 @@ async fn admission_can_mutate_a_resize() {
         let requests = answer.spec.expect("a spec").containers[0].resources.clone().and_then(|r| r.requests);
         assert_eq!(requests.expect("requests")["cpu"].0, "50m", "dry run: {dry_run}");
     }
-    let done = |v: &View| status(v, &name)["containerStatuses"][0]["resources"]["requests"]["cpu"] == "50m";
+    let done = |v: &ClusterSnapshot| status(v, &name)["containerStatuses"][0]["resources"]["requests"]["cpu"] == "50m";
     sandbox.wait_until(MINUTE, done).await.expect("the resize is applied");
 }

@@ -8,23 +8,23 @@ use futures::stream::{self, Stream};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::answer::Failure;
-use super::encode::Form;
-use super::reads::WatchFrom;
+use super::answer::StatusError;
+use super::encode::ResponseFormat;
+use super::reads::WatchStart;
 use super::registry::Kind;
 use super::service::Shared;
 use super::storage::Change;
 
 /// A real server closes watches after 30 to 60 minutes.
-const LONGEST: Duration = Duration::from_mins(45);
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(45);
 /// A server sends bookmarks about once a minute.
 const BOOKMARK: Duration = Duration::from_mins(1);
 
 struct Watch {
     shared: Arc<Shared>,
     kind: &'static Kind,
-    form: Form,
-    from: WatchFrom,
+    form: ResponseFormat,
+    from: WatchStart,
     versions: tokio::sync::watch::Receiver<u64>,
     ends: Instant,
     bookmark: Instant,
@@ -35,11 +35,11 @@ struct Watch {
 pub(super) fn lines(
     shared: Arc<Shared>,
     kind: &'static Kind,
-    form: Form,
-    from: WatchFrom,
+    form: ResponseFormat,
+    from: WatchStart,
 ) -> impl Stream<Item = Bytes> + Send {
     let now = Instant::now();
-    let ends = now + from.timeout.map_or(LONGEST, Duration::from_secs);
+    let ends = now + from.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
     let versions = shared.versions();
     let watch = Watch { shared, kind, form, from, versions, ends, bookmark: now + BOOKMARK, over: false };
     stream::unfold(watch, |mut watch| async move {
@@ -86,9 +86,9 @@ impl Watch {
         if std::mem::take(&mut self.from.initial_end) {
             chunk.extend(self.bookmark_line(true));
         }
-        let changes = self.shared.world(|world| {
-            let changes = world.store.since(self.kind.id, self.from.version);
-            (changes, world.store.version())
+        let changes = self.shared.world(|state| {
+            let changes = state.store.since(self.kind.id, self.from.version);
+            (changes, state.store.version())
         });
         match changes {
             (Ok(changes), newest) => {
@@ -119,12 +119,12 @@ impl Watch {
 
     fn line(&self, chunk: &mut Vec<u8>, kind: &str, object: &Value) {
         chunk.extend_from_slice(format!("{{\"type\":\"{kind}\",\"object\":").as_bytes());
-        let now = self.shared.world(|world| world.clock.wall().as_second());
+        let now = self.shared.world(|state| state.clock.wall().as_second());
         self.form.write_one(self.kind, object, now, chunk);
         chunk.extend_from_slice(b"}\n");
     }
 
-    fn error(chunk: &mut Vec<u8>, failure: &Failure) {
+    fn error(chunk: &mut Vec<u8>, failure: &StatusError) {
         let line = json!({"type": "ERROR", "object": failure.body()});
         chunk.extend_from_slice(format!("{line}\n").as_bytes());
     }

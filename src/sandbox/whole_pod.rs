@@ -23,7 +23,7 @@ pub(super) fn fill(spec: &mut Value) {
         let has = |section: &str, container: &Value| amount(&container["resources"], section, resource).is_some();
         let requested = containers(spec).any(|container| has("requests", container));
         let limited = containers(spec).all(|container| has("limits", container));
-        let together = |section: &str| resources::together(spec, section).get(resource);
+        let together = |section: &str| resources::aggregate(spec, section).get(resource);
         let request = if requested { Some(together("requests")) } else { own(spec, "limits") };
         let request = own(spec, "requests").or(request);
         let limit = limited.then(|| together("limits").max(request.unwrap_or(0)));
@@ -46,7 +46,7 @@ pub(super) fn check(spec: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     for resource in RESOURCES {
         let own = |section: &str| amount(&spec["resources"], section, resource);
-        let sum = resources::together(spec, "requests").get(resource);
+        let sum = resources::aggregate(spec, "requests").get(resource);
         if let Some(request) = own("requests").filter(|request| *request < sum) {
             let detail =
                 format!("must be greater than or equal to aggregate container requests of {}", text(resource, sum));

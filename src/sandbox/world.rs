@@ -1,5 +1,5 @@
 //! The cluster state behind one lock: storage, indexes, timers and the work queue. Every write goes through
-//! [`World::put`] or [`World::remove`], so that no controller misses a change.
+//! [`SandboxState::put`] or [`SandboxState::remove`], so that no controller misses a change.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(super) enum Work {
     /// A bound pod for its kubelet to sync.
     Pod(Key),
     /// A possible eviction target, by namespace and UID.
-    Leaving(Key),
+    Eviction(Key),
     /// The dependents of a deleted owner.
     Collect(String),
     Namespace(String),
@@ -40,19 +40,19 @@ pub(super) enum Work {
 
 /// Pod counts of one controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally {
+pub(super) struct OwnedPodCounts {
     pub alive: usize,
     pub ready: usize,
 }
 
 /// An object's storage location.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct StorageRef {
     pub id: &'static str,
     pub key: Key,
 }
 
-pub(super) struct World {
+pub(super) struct SandboxState {
     pub config: SandboxConfig,
     pub rules: Rules,
     pub store: Storage,
@@ -61,14 +61,14 @@ pub(super) struct World {
     pub kubelets: Kubelets,
     pub meters: super::meter::Meters,
     pub prometheus: super::prometheus::PrometheusConfig,
-    pub tallies: BTreeMap<String, Tally>,
+    pub tallies: BTreeMap<String, OwnedPodCounts>,
     /// When the eviction controller saw each pod terminate, by UID.
-    pub ended: BTreeMap<String, Instant>,
+    pub terminated_at: BTreeMap<String, Instant>,
     /// The evictor's last attempt for each pod, by UID.
-    pub tried: BTreeMap<String, Instant>,
+    pub last_evict_attempt: BTreeMap<String, Instant>,
     pub policies: super::policies::Policies,
     pub observer: Option<super::Observer>,
-    owned: BTreeMap<String, BTreeSet<Place>>,
+    owned: BTreeMap<String, BTreeSet<StorageRef>>,
     timers: BTreeMap<(Instant, u64), Timer>,
     timer_count: u64,
     queue: VecDeque<Work>,
@@ -77,7 +77,7 @@ pub(super) struct World {
     versions: watch::Sender<u64>,
 }
 
-impl World {
+impl SandboxState {
     pub(super) fn new(config: SandboxConfig, wake: Arc<Notify>, versions: watch::Sender<u64>) -> Self {
         let store = Storage::new(config.watch_window);
         let clock = Clock::new(config.start_time);
@@ -92,8 +92,8 @@ impl World {
             meters: super::meter::Meters::default(),
             prometheus: super::prometheus::PrometheusConfig::default(),
             tallies: BTreeMap::new(),
-            ended: BTreeMap::new(),
-            tried: BTreeMap::new(),
+            terminated_at: BTreeMap::new(),
+            last_evict_attempt: BTreeMap::new(),
             policies: super::policies::Policies::default(),
             observer: None,
             owned: BTreeMap::new(),
@@ -192,11 +192,11 @@ impl World {
         places.filter(|p| p.id == id).map(|p| p.key.clone()).collect()
     }
 
-    pub(super) fn all_dependents(&self, owner: &str) -> Vec<Place> {
+    pub(super) fn all_dependents(&self, owner: &str) -> Vec<StorageRef> {
         self.owned.get(owner).into_iter().flatten().cloned().collect()
     }
 
-    pub(super) fn tally(&self, owner: &str) -> Tally {
+    pub(super) fn pod_counts(&self, owner: &str) -> OwnedPodCounts {
         self.tallies.get(owner).copied().unwrap_or_default()
     }
 
@@ -207,14 +207,14 @@ impl World {
         self.index_owners(kind, before, after);
         let Some(object) = after.or(before) else { return };
         let key = key_of(object);
-        if self.config.moves_evictions() {
+        if self.config.runs_eviction_controllers() {
             let pod = if kind.plural == "pods" {
                 &object["metadata"]["uid"]
             } else {
                 &object["spec"]["target"]["pod"]["uid"]
             };
             if let Some(uid) = pod.as_str() {
-                self.queue(Work::Leaving((key.0.clone(), uid.to_owned())));
+                self.queue(Work::Eviction((key.0.clone(), uid.to_owned())));
             }
         }
         match kind.plural {
@@ -232,7 +232,7 @@ impl World {
             "namespaces" if after.is_some_and(is_deleting) => self.queue(Work::Namespace(key.1)),
             "nodes" => self.node_changed(&key.1, after),
             "mutatingadmissionpolicies" | "mutatingadmissionpolicybindings" => {
-                self.policies.heard(kind, &key.1, after);
+                self.policies.record_change(kind, &key.1, after);
             }
             _ => {}
         }
@@ -249,7 +249,7 @@ impl World {
             return;
         }
         let Some(object) = after.or(before) else { return };
-        let place = Place { id: kind.id, key: key_of(object) };
+        let place = StorageRef { id: kind.id, key: key_of(object) };
         for uid in old.difference(&new) {
             if let Some(set) = self.owned.get_mut(uid) {
                 set.remove(&place);
@@ -296,7 +296,7 @@ impl World {
             let tally = self.tallies.entry(owner.clone()).or_default();
             tally.alive = tally.alive.saturating_add_signed(if health.alive { sign } else { 0 });
             tally.ready = tally.ready.saturating_add_signed(if health.alive && health.ready { sign } else { 0 });
-            if *tally == Tally::default() {
+            if *tally == OwnedPodCounts::default() {
                 self.tallies.remove(&owner);
             }
         }
@@ -355,7 +355,7 @@ impl World {
         let now = self.clock.wall();
         self.meters.end(pod["metadata"]["uid"].as_str().unwrap_or_default(), now);
         if let Some(node) = self.kubelets.forget(pod["metadata"]["uid"].as_str().unwrap_or_default()) {
-            super::kubelet_resize::room_changed(self, &node);
+            super::kubelet_resize::capacity_freed(self, &node);
             self.queue_unscheduled();
         }
     }

@@ -6,105 +6,110 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::admission;
-use super::answer::{Cause, Failure};
+use super::answer::{Cause, StatusError};
 use super::defaults;
 use super::lifecycle;
-use super::managed::{self, Writer};
+use super::managed::{self, FieldManagerWrite};
 use super::patch;
 use super::policies;
 use super::reads::Reply;
 use super::registry::{EVICTIONS, Kind, NAMESPACES, PODS, SERVICE_ACCOUNTS};
-use super::request::Ask;
+use super::request::ApiRequest;
 use super::resize;
 use super::scale;
 use super::storage::Key;
-use super::world::{World, is_deleting};
+use super::world::{SandboxState, is_deleting};
 
-pub(super) fn create(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn create(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let dry_run = req.dry_run("CreateOptions")?;
-    let object = create_object(world, req, req.object()?, dry_run)?;
+    let object = create_object(state, req, req.object()?, dry_run)?;
     Ok(Reply::Object { code: 201, object })
 }
 
-fn create_object(world: &mut World, req: &Ask, mut object: Value, dry_run: bool) -> Result<Arc<Value>, Failure> {
+fn create_object(
+    state: &mut SandboxState,
+    req: &ApiRequest,
+    mut object: Value,
+    dry_run: bool,
+) -> Result<Arc<Value>, StatusError> {
     let (kind, target) = (req.target.kind, &req.target);
     object["kind"] = kind.kind.into();
     object["apiVersion"] = kind.api_version().into();
-    let name = new_name(world, kind, &mut object)?;
+    let name = new_name(state, kind, &mut object)?;
     if kind.namespaced {
-        let space = target.space().to_owned();
+        let space = target.namespace_key().to_owned();
         if object["metadata"]["namespace"].as_str().is_some_and(|ns| ns != space) {
-            return Err(Failure::bad_request(
+            return Err(StatusError::bad_request(
                 "the namespace of the provided object does not match the namespace sent on the request",
             ));
         }
-        let Some(namespace) = world.get(&NAMESPACES, &(String::new(), space.clone())) else {
-            return Err(Failure::not_found(&NAMESPACES, &space));
+        let Some(namespace) = state.get(&NAMESPACES, &(String::new(), space.clone())) else {
+            return Err(StatusError::not_found(&NAMESPACES, &space));
         };
         if is_deleting(&namespace) {
             let why = format!("unable to create new content in namespace {space} because it is being terminated");
             let message = format!("namespace {space} is being terminated");
-            return Err(Failure::forbidden(kind, &name, &why).with_cause("NamespaceTerminating", Some(&message)));
+            return Err(StatusError::forbidden(kind, &name, &why).with_cause("NamespaceTerminating", Some(&message)));
         }
         object["metadata"]["namespace"] = space.into();
     }
     if kind.plural == "pods" {
-        admission::mutate_pod(world, &mut object)?;
+        admission::mutate_pod(state, &mut object)?;
     }
-    if !world.config.serves(&EVICTIONS) {
-        lifecycle::forget_responders(kind, &mut object);
+    if !state.config.serves(&EVICTIONS) {
+        lifecycle::drop_responders(kind, &mut object);
     }
     defaults::apply(kind, &mut object)?;
     defaults::check(kind, &object)?;
-    lifecycle::check(kind, None, None, &object, world.clock.wall())?;
-    born(world, kind, &mut object);
+    lifecycle::check(kind, None, None, &object, state.clock.wall())?;
+    init_metadata(state, kind, &mut object);
     if kind.plural == "pods" {
         defaults::pod(&mut object);
-        admission::check_new_pod(world, &object)?;
+        admission::check_new_pod(state, &object)?;
     }
-    manage(world, req, None, &mut object);
-    if world.get(kind, &(target.space().to_owned(), name.clone())).is_some() {
-        return Err(Failure::already_exists(kind, &name));
+    update_managed_fields(state, req, None, &mut object);
+    if state.get(kind, &(target.namespace_key().to_owned(), name.clone())).is_some() {
+        return Err(StatusError::already_exists(kind, &name));
     }
     if dry_run {
         return Ok(Arc::new(object));
     }
-    let stored = world.put(kind, object);
+    let stored = state.put(kind, object);
     if kind.id == NAMESPACES.id {
-        service_account(world, &name);
+        service_account(state, &name);
     }
     Ok(stored)
 }
 
 /// Creates a namespace and its default service account.
-pub(super) fn create_namespace(world: &mut World, name: &str) {
-    let metadata = world.metadata("", name);
-    world.put(
+pub(super) fn create_namespace(state: &mut SandboxState, name: &str) {
+    let metadata = state.metadata("", name);
+    state.put(
         &NAMESPACES,
         json!({"kind": "Namespace", "apiVersion": "v1", "metadata": metadata, "spec": {"finalizers": ["kubernetes"]},
             "status": {"phase": "Active"}}),
     );
-    service_account(world, name);
+    service_account(state, name);
 }
 
-fn service_account(world: &mut World, namespace: &str) {
-    let metadata = world.metadata(namespace, "default");
-    world.put(&SERVICE_ACCOUNTS, json!({"kind": "ServiceAccount", "apiVersion": "v1", "metadata": metadata}));
+fn service_account(state: &mut SandboxState, namespace: &str) {
+    let metadata = state.metadata(namespace, "default");
+    state.put(&SERVICE_ACCOUNTS, json!({"kind": "ServiceAccount", "apiVersion": "v1", "metadata": metadata}));
 }
 
-fn new_name(world: &mut World, kind: &Kind, object: &mut Value) -> Result<String, Failure> {
+fn new_name(state: &mut SandboxState, kind: &Kind, object: &mut Value) -> Result<String, StatusError> {
     if let Some(name) = object["metadata"]["name"].as_str().filter(|n| !n.is_empty()) {
         return Ok(name.to_owned());
     }
     let Some(prefix) = object["metadata"]["generateName"].as_str().filter(|n| !n.is_empty()) else {
         let cause = Cause::required("metadata.name", "name or generateName is required");
-        return Err(Failure::invalid(kind.group, kind.kind, "", &[cause]));
+        return Err(StatusError::invalid(kind.group, kind.kind, "", &[cause]));
     };
     let prefix = prefix.to_owned();
     let space = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     let name = loop {
-        let name = format!("{prefix}{}", world.ids.suffix());
-        if world.store.get(kind.id, &space, &name).is_none() {
+        let name = format!("{prefix}{}", state.ids.suffix());
+        if state.store.get(kind.id, &space, &name).is_none() {
             break name;
         }
     };
@@ -112,10 +117,10 @@ fn new_name(world: &mut World, kind: &Kind, object: &mut Value) -> Result<String
     Ok(name)
 }
 
-fn born(world: &mut World, kind: &Kind, object: &mut Value) {
+fn init_metadata(state: &mut SandboxState, kind: &Kind, object: &mut Value) {
     let metadata = &mut object["metadata"];
-    metadata["uid"] = world.ids.uid().into();
-    metadata["creationTimestamp"] = world.clock.stamp().into();
+    metadata["uid"] = state.ids.uid().into();
+    metadata["creationTimestamp"] = state.clock.stamp().into();
     for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "resourceVersion", "managedFields"] {
         metadata.as_object_mut().map(|m| m.remove(field));
     }
@@ -130,15 +135,15 @@ fn born(world: &mut World, kind: &Kind, object: &mut Value) {
     }
 }
 
-pub(super) fn update(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn update(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let dry_run = req.dry_run("UpdateOptions")?;
     let written = req.object()?;
     let kind = req.target.kind;
     let key = key(req);
-    let old = world.get(kind, &key).ok_or_else(|| Failure::not_found(kind, &key.1))?;
+    let old = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.1))?;
     if written["metadata"]["name"].as_str().is_some_and(|n| n != key.1) {
         let why = "the name of the object does not match the name on the URL";
-        return Err(Failure::bad_request(format!("{why} ({})", key.1)));
+        return Err(StatusError::bad_request(format!("{why} ({})", key.1)));
     }
     let uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
     if let Some(uid) = uid.filter(|uid| old["metadata"]["uid"] != **uid) {
@@ -150,32 +155,32 @@ pub(super) fn update(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
             key.1,
             old["metadata"]["uid"].as_str().unwrap_or_default()
         );
-        return Err(Failure::conflict(kind, &key.1, &why));
+        return Err(StatusError::conflict(kind, &key.1, &why));
     }
-    finish(world, req, &old, written, dry_run)
+    finish(state, req, &old, written, dry_run)
 }
 
-pub(super) fn patch(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
+pub(super) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let dry_run = req.dry_run("PatchOptions")?;
     let kind = req.target.kind;
     let key = key(req);
     let applying = req.is_apply();
     if applying && req.param("fieldManager").is_none() {
         let cause = Cause::required("fieldManager", "is required for apply patch");
-        return Err(Failure::invalid("meta.k8s.io", "PatchOptions", "", &[cause]));
+        return Err(StatusError::invalid("meta.k8s.io", "PatchOptions", "", &[cause]));
     }
-    let Some(old) = world.get(kind, &key) else {
+    let Some(old) = state.get(kind, &key) else {
         if applying && req.target.sub.is_none() {
             let written = super::request::parse("yaml", &req.body)?;
             if let Some(uid) = written["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty()) {
                 let why = "and no existing object was found";
                 let why = format!("uid mismatch: the provided object specified uid {uid}, {why}");
-                return Err(Failure::conflict(kind, &key.1, &why));
+                return Err(StatusError::conflict(kind, &key.1, &why));
             }
-            let object = create_object(world, req, written, dry_run)?;
+            let object = create_object(state, req, written, dry_run)?;
             return Ok(Reply::Object { code: 201, object });
         }
-        return Err(Failure::not_found(kind, &key.1));
+        return Err(StatusError::not_found(kind, &key.1));
     };
     let scaling = req.target.sub.as_deref() == Some("scale");
     let base = if scaling { scale::of(&old) } else { (*old).clone() };
@@ -185,7 +190,7 @@ pub(super) fn patch(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
         applied["metadata"].as_object_mut().map(|m| m.remove("managedFields"));
         if lifecycle::owns(kind) {
             lifecycle::whole_seconds(&mut applied["status"]);
-            merged = managed::apply(&merged, &applied, &writer(world, req), req.flag("force"))?;
+            merged = managed::apply(&merged, &applied, &writer(state, req), req.flag("force"))?;
             applied = json!({"metadata": {"uid": applied["metadata"]["uid"],
                 "resourceVersion": applied["metadata"]["resourceVersion"]}});
         }
@@ -194,45 +199,51 @@ pub(super) fn patch(world: &mut World, req: &Ask) -> Result<Reply, Failure> {
     } else {
         patch::apply(req.media_type(), &base, &req.body)?
     };
-    finish(world, req, &old, patched, dry_run)
+    finish(state, req, &old, patched, dry_run)
 }
 
-fn key(req: &Ask) -> Key {
-    (req.target.space().to_owned(), req.target.name().to_owned())
+fn key(req: &ApiRequest) -> Key {
+    (req.target.namespace_key().to_owned(), req.target.name().to_owned())
 }
 
 /// The update path shared by PUT and PATCH.
-fn finish(world: &mut World, req: &Ask, old: &Arc<Value>, mut written: Value, dry_run: bool) -> Result<Reply, Failure> {
+fn finish(
+    state: &mut SandboxState,
+    req: &ApiRequest,
+    old: &Arc<Value>,
+    mut written: Value,
+    dry_run: bool,
+) -> Result<Reply, StatusError> {
     let kind = req.target.kind;
     let name = req.target.name();
     let sub = req.target.sub.as_deref();
     let version = written["metadata"]["resourceVersion"].as_str().unwrap_or_default();
     if !version.is_empty() && old["metadata"]["resourceVersion"] != version {
-        return Err(Failure::modified(kind, name));
+        return Err(StatusError::modified(kind, name));
     }
     let new_uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
     if let Some(uid) = new_uid.filter(|uid| old["metadata"]["uid"] != **uid) {
         let mut cause = Cause::invalid("metadata.uid", uid, "field is immutable");
-        if world.minor() >= 38 {
+        if state.minor() >= 38 {
             "Invalid value: null: field is immutable".clone_into(&mut cause.message);
         }
-        return Err(Failure::invalid(kind.group, kind.kind, name, &[cause]));
+        return Err(StatusError::invalid(kind.group, kind.kind, name, &[cause]));
     }
     let owners = written["metadata"]["managedFields"].clone();
-    if let Some(floor) = world.rules.of(old).cpu_floor.filter(|_| sub == Some("resize")) {
+    if let Some(floor) = state.rules.of(old).cpu_floor.filter(|_| sub == Some("resize")) {
         admission::raise_cpu(&mut written, floor);
     }
-    let mut new = strategy(kind, sub, old, written, req, world.minor())?;
-    lifecycle::check(kind, sub, Some(old), &new, world.clock.wall())?;
+    let mut new = strategy(kind, sub, old, written, req, state.minor())?;
+    lifecycle::check(kind, sub, Some(old), &new, state.clock.wall())?;
     if lifecycle::owns(kind) && req.is_apply() {
         new["metadata"]["managedFields"] = owners;
     }
     if sub.is_none() && kind.group == "apps" {
-        policies::on_update(&world.policies, kind, old, &mut new);
+        policies::on_update(&state.policies, kind, old, &mut new);
         defaults::check(kind, &new)?;
     }
     if sub == Some("resize") && resized(old, &new) {
-        admission::check_resize(world, old, &new)?;
+        admission::check_resize(state, old, &new)?;
     }
     if kind.has_generation && sub != Some("status") && new["spec"] != old["spec"] {
         let generation = old["metadata"]["generation"].as_i64().unwrap_or(0) + 1;
@@ -241,14 +252,14 @@ fn finish(world: &mut World, req: &Ask, old: &Arc<Value>, mut written: Value, dr
     if new == **old {
         return Ok(answer(sub, old.clone()));
     }
-    manage(world, req, Some(old), &mut new);
+    update_managed_fields(state, req, Some(old), &mut new);
     if dry_run {
         return Ok(answer(sub, Arc::new(new)));
     }
     let finalizers = new["metadata"]["finalizers"].as_array().map_or(0, Vec::len);
-    let stored = world.put(kind, new);
+    let stored = state.put(kind, new);
     if super::world::is_deleting(&stored) && finalizers == 0 && kind.plural != "pods" && kind.plural != "namespaces" {
-        world.remove(kind, &key(req));
+        state.remove(kind, &key(req));
     }
     Ok(answer(sub, stored))
 }
@@ -268,9 +279,9 @@ fn strategy(
     sub: Option<&str>,
     old: &Value,
     mut written: Value,
-    req: &Ask,
+    req: &ApiRequest,
     minor: u32,
-) -> Result<Value, Failure> {
+) -> Result<Value, StatusError> {
     match sub {
         Some("status") => {
             let mut new = old.clone();
@@ -285,7 +296,7 @@ fn strategy(
             if new["spec"]["replicas"].as_i64().is_none_or(|n| n < 0) {
                 let text = new["spec"]["replicas"].to_string();
                 let cause = Cause::invalid("spec.replicas", &text, "must be greater than or equal to 0");
-                return Err(Failure::invalid("autoscaling", "Scale", req.target.name(), &[cause]));
+                return Err(StatusError::invalid("autoscaling", "Scale", req.target.name(), &[cause]));
             }
             Ok(restore(kind, old, new))
         }
@@ -314,15 +325,15 @@ fn strategy(
 }
 
 /// Defaults and canonicalizes a written object. As on a real server, the error quotes the patch.
-fn decode(kind: &Kind, written: &mut Value, req: &Ask) -> Result<(), Failure> {
+fn decode(kind: &Kind, written: &mut Value, req: &ApiRequest) -> Result<(), StatusError> {
     defaults::apply(kind, written).map_err(|mut failure| {
         if req.method == http::Method::PATCH
             && let Ok(patch) = serde_json::from_slice::<Value>(&req.body)
         {
             let shown = go_map(&patch);
             let cause = failure.details["causes"][0]["message"].as_str().unwrap_or_default().to_owned();
-            let sentence = cause.split_once("\": ").map_or(cause.as_str(), |(_, s)| s).to_owned();
-            failure = Failure::invalid("", "", "", &[Cause::invalid("patch", &shown, &sentence)]);
+            let message = cause.split_once("\": ").map_or(cause.as_str(), |(_, s)| s).to_owned();
+            failure = StatusError::invalid("", "", "", &[Cause::invalid("patch", &shown, &message)]);
             failure.details = json!({"causes": failure.details["causes"]});
         }
         failure
@@ -373,7 +384,7 @@ const POD_UPDATE: &str = "pod updates may not change fields other than `spec.con
     `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
     tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
-fn immutable(kind: &Kind, old: &Value, new: &Value) -> Result<(), Failure> {
+fn immutable(kind: &Kind, old: &Value, new: &Value) -> Result<(), StatusError> {
     let name = old["metadata"]["name"].as_str().unwrap_or_default();
     if kind.id == PODS.id {
         let masked = |pod: &Value| {
@@ -389,30 +400,30 @@ fn immutable(kind: &Kind, old: &Value, new: &Value) -> Result<(), Failure> {
             spec
         };
         if masked(old) != masked(new) {
-            return Err(Failure::invalid("", kind.kind, name, &[Cause::forbidden("spec", POD_UPDATE)]));
+            return Err(StatusError::invalid("", kind.kind, name, &[Cause::forbidden("spec", POD_UPDATE)]));
         }
     }
     if kind.group == "apps" && old["spec"]["selector"] != new["spec"]["selector"] {
         let cause = Cause::invalid("spec.selector", &new["spec"]["selector"].to_string(), "field is immutable");
-        return Err(Failure::invalid(kind.group, kind.kind, name, &[cause]));
+        return Err(StatusError::invalid(kind.group, kind.kind, name, &[cause]));
     }
     Ok(())
 }
 
-fn writer(world: &World, req: &Ask) -> Writer {
+fn writer(state: &SandboxState, req: &ApiRequest) -> FieldManagerWrite {
     let subresource = req.target.sub.clone().filter(|sub| sub != "scale");
     let operation = if req.is_apply() { "Apply" } else { "Update" };
     let api_version = req.target.kind.api_version();
-    Writer { manager: req.manager(), operation, subresource, api_version, time: world.clock.stamp() }
+    FieldManagerWrite { manager: req.manager(), operation, subresource, api_version, time: state.clock.stamp() }
 }
 
 /// Updates `managedFields`. Field ownership is only tracked for the lifecycle API.
-fn manage(world: &World, req: &Ask, old: Option<&Value>, object: &mut Value) {
-    let writer = writer(world, req);
+fn update_managed_fields(state: &SandboxState, req: &ApiRequest, old: Option<&Value>, object: &mut Value) {
+    let writer = writer(state, req);
     if lifecycle::owns(req.target.kind) {
         // An apply to an existing object already recorded ownership during the merge.
         if old.is_none() || !req.is_apply() {
-            managed::note(old, object, &writer);
+            managed::record_update(old, object, &writer);
         }
         return;
     }

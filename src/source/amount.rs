@@ -2,7 +2,7 @@
 
 use super::complaint::quote;
 use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::Key;
+use crate::core::resources::ResourceKey;
 
 /// Maximum length of a quantity. Echoing a longer value would bury the error message.
 const MAX_TEXT: usize = 48;
@@ -11,7 +11,7 @@ const MAX_TEXT: usize = 48;
 const PAGE: u64 = 4096;
 
 /// Parses a quantity into millicores or bytes.
-pub fn parse(key: Key, text: &str) -> Result<u64, String> {
+pub fn parse(key: ResourceKey, text: &str) -> Result<u64, String> {
     if text.len() > MAX_TEXT {
         return Err(format!("{} is not a quantity: it is too long", quote(text)));
     }
@@ -38,22 +38,22 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case(Key::RequestsCpu, "0.1", Ok(100))]
-    #[case(Key::LimitsMemory, "128974848000m", Ok(128_974_848))]
-    #[case(Key::LimitsMemory, "256m", Err("\"256m\" of memory is a fraction of a byte; did you mean 256Mi?"))]
-    #[case(Key::LimitsMemory, "512", Err("\"512\" of memory is 512 bytes; did you mean 512Mi?"))]
-    #[case(Key::LimitsMemory, "4k", Err("\"4k\" of memory is 4000 bytes; did you mean 4Mi?"))]
-    #[case(Key::LimitsMemory, "4096", Ok(4096))]
-    #[case(Key::RequestsCpu, "250Mi", Err("\"250Mi\" of CPU is an amount of memory; did you mean 250m?"))]
-    #[case(Key::RequestsMemory, "0", Ok(0))]
-    #[case(Key::RequestsCpu, "-1", Err("\"-1\" is negative: an amount of CPU or memory is zero or more"))]
-    fn values(#[case] key: Key, #[case] text: &str, #[case] want: Result<u64, &str>) {
+    #[case(ResourceKey::RequestsCpu, "0.1", Ok(100))]
+    #[case(ResourceKey::LimitsMemory, "128974848000m", Ok(128_974_848))]
+    #[case(ResourceKey::LimitsMemory, "256m", Err("\"256m\" of memory is a fraction of a byte; did you mean 256Mi?"))]
+    #[case(ResourceKey::LimitsMemory, "512", Err("\"512\" of memory is 512 bytes; did you mean 512Mi?"))]
+    #[case(ResourceKey::LimitsMemory, "4k", Err("\"4k\" of memory is 4000 bytes; did you mean 4Mi?"))]
+    #[case(ResourceKey::LimitsMemory, "4096", Ok(4096))]
+    #[case(ResourceKey::RequestsCpu, "250Mi", Err("\"250Mi\" of CPU is an amount of memory; did you mean 250m?"))]
+    #[case(ResourceKey::RequestsMemory, "0", Ok(0))]
+    #[case(ResourceKey::RequestsCpu, "-1", Err("\"-1\" is negative: an amount of CPU or memory is zero or more"))]
+    fn values(#[case] key: ResourceKey, #[case] text: &str, #[case] want: Result<u64, &str>) {
         assert_eq!(parse(key, text), want.map_err(str::to_owned));
     }
 
     #[test]
     fn a_long_text_is_not_echoed_whole() {
-        let error = parse(Key::RequestsCpu, &"9".repeat(5000)).unwrap_err();
+        let error = parse(ResourceKey::RequestsCpu, &"9".repeat(5000)).unwrap_err();
         assert!(error.len() < 120, "{error}");
     }
 }

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 
-use super::complaint::{Fault, quote};
+use super::complaint::{InputError, quote};
 use super::text::Document;
-use super::{Origin, Unusable, Wanted, amount};
-use crate::core::advice::Advice;
+use super::{LoadedRecommendation, Origin, UnusableEntry, amount};
+use crate::core::advice::RecommenderOptions;
 use crate::core::policy::PolicyPatch;
 use crate::core::recommendation::Recommendation;
-use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 pub const GROUP: &str = "autoscaling.k8s.io/";
@@ -20,7 +20,7 @@ pub const KIND: &str = "VerticalPodAutoscaler";
 
 /// The fields that kapr reads. Unknown fields are allowed.
 #[derive(Deserialize)]
-pub struct Autoscaler {
+pub struct VpaObject {
     metadata: Option<Metadata>,
     spec: Spec,
     status: Option<Status>,
@@ -63,18 +63,18 @@ struct ContainerPolicy {
 
 #[derive(Deserialize)]
 struct Status {
-    recommendation: Option<Advised>,
+    recommendation: Option<VpaRecommendation>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Advised {
-    container_recommendations: Option<Vec<AdvisedContainer>>,
+struct VpaRecommendation {
+    container_recommendations: Option<Vec<VpaContainerRecommendation>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct AdvisedContainer {
+struct VpaContainerRecommendation {
     container_name: String,
     target: Amounts,
 }
@@ -85,27 +85,33 @@ struct Amounts {
     memory: Option<Spanned<String>>,
 }
 
-impl Autoscaler {
-    pub fn wanted(self, document: &Document<'_>, default_namespace: &str, origin: Origin) -> Result<Wanted, Unusable> {
+impl VpaObject {
+    pub fn into_recommendation(
+        self,
+        document: &Document<'_>,
+        default_namespace: &str,
+        origin: Origin,
+    ) -> Result<LoadedRecommendation, UnusableEntry> {
         let Target { api_version, kind, name } = self.spec.target_ref;
         let who = format!("{}/{name}", kind.to_lowercase());
-        let unusable = |why: Fault| Unusable { who: who.clone(), why };
+        let unusable = |why: InputError| UnusableEntry { workload: who.clone(), error: why };
         let place = origin.place();
         let version = api_version.as_deref().unwrap_or(WorkloadKind::API_VERSION);
         let known = WorkloadKind::RECOMMENDED.into_iter().find(|known| known.name() == kind);
         let Some(kind) = known.filter(|kind| version == kind.api_version()) else {
             let text = format!("a {} of {} cannot be resized", quote(&kind), quote(version));
-            return Err(unusable(Fault::at(place, text)));
+            return Err(unusable(InputError::at(place, text)));
         };
         let namespace = self.metadata.and_then(|metadata| metadata.namespace);
         let namespaced = namespace.is_some();
         let workload = WorkloadRef { kind, namespace: namespace.unwrap_or_else(|| default_namespace.to_owned()), name };
         let advised = self.status.and_then(|status| status.recommendation?.container_recommendations);
-        let advised = advised
-            .ok_or_else(|| unusable(Fault::at(place, format!("its {KIND} has no recommendation in its status yet"))))?;
+        let advised = advised.ok_or_else(|| {
+            unusable(InputError::at(place, format!("its {KIND} has no recommendation in its status yet")))
+        })?;
         let policies = self.spec.resource_policy.and_then(|policy| policy.container_policies).unwrap_or_default();
-        let (mut containers, mut limits_follow) = (ContainerResources::new(), BTreeSet::new());
-        for AdvisedContainer { container_name: name, target } in advised {
+        let (mut containers, mut proportional_limits) = (ContainerResources::new(), BTreeSet::new());
+        for VpaContainerRecommendation { container_name: name, target } in advised {
             let of =
                 |name: &str| policies.iter().find(|policy| policy.container_name.as_deref().unwrap_or("*") == name);
             let policy = of(&name).or_else(|| of("*"));
@@ -114,25 +120,26 @@ impl Autoscaler {
                 continue;
             }
             if !says(|policy| policy.controlled_values.as_deref(), "RequestsOnly") {
-                limits_follow.insert(name.clone());
+                proportional_limits.insert(name.clone());
             }
             containers.insert(name, target.requests(document).map_err(unusable)?);
         }
         let recommendation = Recommendation::new(workload, containers);
-        let recommendation = recommendation.map_err(|error| unusable(Fault::at(place, error.to_string())))?;
-        let advice = Some(Advice { limits_follow, fits_range: true });
-        Ok(Wanted { recommendation, policy: PolicyPatch::default(), origin, namespaced, advice })
+        let recommendation = recommendation.map_err(|error| unusable(InputError::at(place, error.to_string())))?;
+        let advice = Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true });
+        Ok(LoadedRecommendation { recommendation, policy: PolicyPatch::default(), origin, namespaced, advice })
     }
 }
 
 impl Amounts {
-    fn requests(&self, document: &Document<'_>) -> Result<Resources, Fault> {
+    fn requests(&self, document: &Document<'_>) -> Result<Resources, InputError> {
         let mut out = Resources::default();
-        for (name, key, given) in [("cpu", Key::RequestsCpu, &self.cpu), ("memory", Key::RequestsMemory, &self.memory)]
+        for (name, key, given) in
+            [("cpu", ResourceKey::RequestsCpu, &self.cpu), ("memory", ResourceKey::RequestsMemory, &self.memory)]
         {
             let Some(given) = given else { continue };
             let value = amount::parse(key, &given.value);
-            let fault = |why| Fault::at(document.place(given.referenced), format!("target.{name}: {why}"));
+            let fault = |why| InputError::at(document.place(given.referenced), format!("target.{name}: {why}"));
             out.set(key, Some(value.map_err(fault)?));
         }
         Ok(out)

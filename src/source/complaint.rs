@@ -6,7 +6,7 @@ use std::fmt;
 
 /// A span in a text. Lines and columns start at 1 and count characters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Place {
+pub struct SourceSpan {
     pub line: usize,
     pub column: usize,
     /// How many characters to underline.
@@ -15,44 +15,44 @@ pub struct Place {
 
 /// A parse error that is not yet associated with a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Fault {
-    pub place: Option<Place>,
+pub struct InputError {
+    pub place: Option<SourceSpan>,
     pub text: String,
 }
 
-impl Fault {
-    pub fn at(place: Place, text: impl Into<String>) -> Self {
+impl InputError {
+    pub fn at(place: SourceSpan, text: impl Into<String>) -> Self {
         Self { place: Some(place), text: text.into() }
     }
 
     /// Attaches the file's name and a snippet of its `content`.
-    pub fn in_source(self, source: &str, content: &str) -> Complaint {
+    pub fn in_source(self, source: &str, content: &str) -> Diagnostic {
         let snippet = self.place.and_then(|place| snippet(content, place));
-        Complaint { name: clean(source), place: self.place, text: self.text, snippet }
+        Diagnostic { name: clean(source), place: self.place, text: self.text, snippet }
     }
 }
 
 /// Displays as `FILE:LINE:COLUMN: message`, followed by the underlined source line.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub struct Complaint {
+pub struct Diagnostic {
     name: String,
-    place: Option<Place>,
+    place: Option<SourceSpan>,
     text: String,
     snippet: Option<String>,
 }
 
-impl Complaint {
-    pub fn place(&self) -> Option<Place> {
+impl Diagnostic {
+    pub fn place(&self) -> Option<SourceSpan> {
         self.place
     }
 
     /// The message, without the position.
-    pub fn sentence(&self) -> &str {
+    pub fn message(&self) -> &str {
         &self.text
     }
 }
 
-impl fmt::Display for Complaint {
+impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
         if let Some(place) = self.place {
@@ -86,14 +86,14 @@ fn may_hold_a_secret(content: &str, line: usize) -> bool {
 }
 
 /// The underlined source line, truncated around the span. `None` if it may contain a secret.
-fn snippet(content: &str, place: Place) -> Option<String> {
+fn snippet(content: &str, place: SourceSpan) -> Option<String> {
     let line = content.lines().nth(place.line.checked_sub(1)?)?;
     if may_hold_a_secret(content, place.line) {
         return None;
     }
     let column = place.column.checked_sub(1)?;
     let first = column.saturating_sub(SNIPPET_WIDTH / 2);
-    let shown = line.chars().skip(first).take(SNIPPET_WIDTH).map(|c| if unfit(c) { ' ' } else { c });
+    let shown = line.chars().skip(first).take(SNIPPET_WIDTH).map(|c| if is_unprintable(c) { ' ' } else { c });
     let shown = shown.collect::<String>();
     let number = place.line.to_string();
     let gap = " ".repeat(number.len());
@@ -103,7 +103,7 @@ fn snippet(content: &str, place: Place) -> Option<String> {
 }
 
 /// Whether a character is unsafe to print: a control, bidirectional or invisible character.
-fn unfit(c: char) -> bool {
+fn is_unprintable(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
         || matches!(c, '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
@@ -113,18 +113,18 @@ fn unfit(c: char) -> bool {
 pub fn clean(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        if unfit(c) { out.extend(c.escape_debug()) } else { out.push(c) }
+        if is_unprintable(c) { out.extend(c.escape_debug()) } else { out.push(c) }
     }
     // `escape_debug` leaves some invisible characters as they are.
-    if out.chars().any(unfit) { out.chars().filter(|c| !unfit(*c)).collect() } else { out }
+    if out.chars().any(is_unprintable) { out.chars().filter(|c| !is_unprintable(*c)).collect() } else { out }
 }
 
 /// Maximum length of quoted input.
-const QUOTED: usize = 60;
+const MAX_QUOTED_LEN: usize = 60;
 
 /// Quotes, escapes and truncates input for an error message.
 pub fn quote(text: &str) -> String {
-    let short = text.chars().take(QUOTED).collect::<String>();
+    let short = text.chars().take(MAX_QUOTED_LEN).collect::<String>();
     let more = if short.len() < text.len() { "..." } else { "" };
     format!("\"{}{more}\"", clean(&short))
 }
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     fn complain(content: &str, line: usize, column: usize, width: usize) -> String {
-        Fault::at(Place { line, column, width }, "wrong").in_source("web.yaml", content).to_string()
+        InputError::at(SourceSpan { line, column, width }, "wrong").in_source("web.yaml", content).to_string()
     }
 
     #[test]
@@ -178,7 +178,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_control_character_survives(text in "\\PC*|[\\x00-\\x1f\\x7f-\\x9f\u{200b}-\u{206f}\u{e0001}a]*") {
-            prop_assert!(!clean(&text).chars().any(unfit));
+            prop_assert!(!clean(&text).chars().any(is_unprintable));
         }
 
         #[test]

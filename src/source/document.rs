@@ -8,14 +8,14 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
-use super::autoscaler::{self, Autoscaler};
-use super::complaint::{Complaint, Fault, Place, quote};
+use super::autoscaler::{self, VpaObject};
+use super::complaint::{Diagnostic, InputError, SourceSpan, quote};
 use super::text::{Document, documents};
-use super::{Found, Origin, Wanted, amount};
+use super::{LoadedRecommendation, Origin, SourceContents, amount};
 use crate::core::nearest::nearest;
 use crate::core::policy::PolicyPatch;
 use crate::core::recommendation::{MAX_CONTAINERS, Recommendation, RecommendationError};
-use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 pub const API_VERSION: &str = "kapr.dev/v1alpha1";
@@ -24,7 +24,7 @@ pub const KIND: &str = "Recommendation";
 /// The fields that identify an object's kind.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Head {
+struct ObjectHeader {
     api_version: Option<Spanned<String>>,
     kind: Option<Spanned<String>>,
     items: Option<Vec<Spanned<Self>>>,
@@ -39,13 +39,13 @@ enum Kind {
 
 /// A parsed object of a supported kind.
 enum Object {
-    Recommendation(Box<File>),
-    Autoscaler(Box<Autoscaler>),
+    Recommendation(Box<RecommendationFile>),
+    Autoscaler(Box<VpaObject>),
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct File {
+struct RecommendationFile {
     #[serde(rename = "apiVersion")]
     _api_version: IgnoredAny,
     #[serde(rename = "kind")]
@@ -99,8 +99,8 @@ struct Amounts {
 }
 
 /// Reads all recommendations in a text. `source` names it in diagnostics.
-pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<Found, Complaint> {
-    let mut found = Found::default();
+pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<SourceContents, Diagnostic> {
+    let mut found = SourceContents::default();
     for document in documents(content) {
         let read = read_one(source, &document, default_namespace, &mut found);
         read.map_err(|fault| fault.in_source(source, content))?;
@@ -109,7 +109,11 @@ pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<Foun
 }
 
 /// Reads the recommendation in the `functionConfig` of a KRM `ResourceList`.
-pub fn read_function_config(source: &str, content: &str, default_namespace: &str) -> Result<Option<Wanted>, Complaint> {
+pub fn read_function_config(
+    source: &str,
+    content: &str,
+    default_namespace: &str,
+) -> Result<Option<LoadedRecommendation>, Diagnostic> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct List<T> {
@@ -117,21 +121,26 @@ pub fn read_function_config(source: &str, content: &str, default_namespace: &str
     }
     let read = || {
         let Some(document) = documents(content).into_iter().next() else { return Ok(None) };
-        let Some(head) = document.read_first::<List<Head>>()?.function_config else { return Ok(None) };
+        let Some(head) = document.read_first::<List<ObjectHeader>>()?.function_config else { return Ok(None) };
         let place = document.place(head.referenced);
         let Kind::Recommendation = kind(&document, &head, "functionConfig")? else {
-            return Err(Fault::at(place, "functionConfig must be a single Recommendation"));
+            return Err(InputError::at(place, "functionConfig must be a single Recommendation"));
         };
-        let Some(file) = document.read::<List<File>>()?.function_config else { return Ok(None) };
+        let Some(file) = document.read::<List<RecommendationFile>>()?.function_config else { return Ok(None) };
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
-        file.value.wanted(&document, default_namespace, origin).map(Some)
+        file.value.into_recommendation(&document, default_namespace, origin).map(Some)
     };
-    read().map_err(|fault: Fault| fault.in_source(source, content))
+    read().map_err(|fault: InputError| fault.in_source(source, content))
 }
 
-fn read_one(source: &str, document: &Document<'_>, namespace: &str, found: &mut Found) -> Result<(), Fault> {
+fn read_one(
+    source: &str,
+    document: &Document<'_>,
+    namespace: &str,
+    found: &mut SourceContents,
+) -> Result<(), InputError> {
     let what = format!("document {}", document.number);
-    let Some(head) = document.read_first::<Option<Spanned<Head>>>()? else { return Ok(()) };
+    let Some(head) = document.read_first::<Option<Spanned<ObjectHeader>>>()? else { return Ok(()) };
     let objects = match kind(document, &head, &what)? {
         Kind::Recommendation => vec![(document.place(head.referenced), Object::Recommendation(document.read()?))],
         Kind::Autoscaler => vec![(document.place(head.referenced), Object::Autoscaler(document.read()?))],
@@ -142,7 +151,7 @@ fn read_one(source: &str, document: &Document<'_>, namespace: &str, found: &mut 
                 let what = format!("item {} of {what}", index + 1);
                 let kind = kind(document, item, &what)?;
                 if kind == Kind::List {
-                    return Err(Fault::at(document.place(item.referenced), format!("{what} is a nested List")));
+                    return Err(InputError::at(document.place(item.referenced), format!("{what} is a nested List")));
                 }
                 kinds.push(kind);
             }
@@ -153,9 +162,11 @@ fn read_one(source: &str, document: &Document<'_>, namespace: &str, found: &mut 
     for (place, object) in objects {
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
         match object {
-            Object::Recommendation(file) => found.wanted.push(file.wanted(document, namespace, origin)?),
-            Object::Autoscaler(object) => match object.wanted(document, namespace, origin) {
-                Ok(wanted) => found.wanted.push(wanted),
+            Object::Recommendation(file) => {
+                found.recommendations.push(file.into_recommendation(document, namespace, origin)?)
+            }
+            Object::Autoscaler(object) => match object.into_recommendation(document, namespace, origin) {
+                Ok(wanted) => found.recommendations.push(wanted),
                 Err(unusable) => found.unusable.push(unusable),
             },
         }
@@ -164,9 +175,9 @@ fn read_one(source: &str, document: &Document<'_>, namespace: &str, found: &mut 
 }
 
 /// Identifies an object's kind, or reports what was expected.
-fn kind(document: &Document<'_>, head: &Spanned<Head>, what: &str) -> Result<Kind, Fault> {
+fn kind(document: &Document<'_>, head: &Spanned<ObjectHeader>, what: &str) -> Result<Kind, InputError> {
     let expected = format!("expected kind {KIND} of {API_VERSION}");
-    let missing = |field| Fault::at(document.place(head.referenced), format!("{what} has no {field}; {expected}"));
+    let missing = |field| InputError::at(document.place(head.referenced), format!("{what} has no {field}; {expected}"));
     let kind = head.value.kind.as_ref().ok_or_else(|| missing("kind"))?;
     let version = head.value.api_version.as_ref().ok_or_else(|| missing("apiVersion"))?;
     let (at_kind, at_version) = (document.place(kind.referenced), document.place(version.referenced));
@@ -177,11 +188,11 @@ fn kind(document: &Document<'_>, head: &Spanned<Head>, what: &str) -> Result<Kin
         (version, "VerticalPodAutoscalerList") if version.starts_with(autoscaler::GROUP) => Ok(Kind::List),
         (API_VERSION, other) => {
             let hint = nearest(other, [KIND]).map_or_else(String::new, |near| format!("; did you mean \"{near}\"?"));
-            Err(Fault::at(at_kind, format!("{what} has kind {}, {expected}{hint}", quote(other))))
+            Err(InputError::at(at_kind, format!("{what} has kind {}, {expected}{hint}", quote(other))))
         }
-        (other, KIND) => Err(Fault::at(at_version, format!("{what} has apiVersion {}, {expected}", quote(other)))),
+        (other, KIND) => Err(InputError::at(at_version, format!("{what} has apiVersion {}, {expected}", quote(other)))),
         (version, other) => {
-            Err(Fault::at(at_kind, format!("{what} is a {} of {}; {expected}", quote(other), quote(version))))
+            Err(InputError::at(at_kind, format!("{what} is a {} of {}; {expected}", quote(other), quote(version))))
         }
     }
 }
@@ -228,8 +239,13 @@ impl<'de> Visitor<'de> for List<'_> {
     }
 }
 
-impl File {
-    fn wanted(self, document: &Document<'_>, default_namespace: &str, origin: Origin) -> Result<Wanted, Fault> {
+impl RecommendationFile {
+    fn into_recommendation(
+        self,
+        document: &Document<'_>,
+        default_namespace: &str,
+        origin: Origin,
+    ) -> Result<LoadedRecommendation, InputError> {
         let Spec { workload, containers, policy } = self.spec;
         let kind = workload.kind(document)?;
         let namespace = self.metadata.unwrap_or_default().namespace;
@@ -243,8 +259,8 @@ impl File {
                 let place = document.place(policy.referenced);
                 policy
                     .value
-                    .complaint()
-                    .map_or(Ok(policy.value), |text| Err(Fault::at(place, format!("spec.policy: {text}"))))
+                    .validation_error()
+                    .map_or(Ok(policy.value), |text| Err(InputError::at(place, format!("spec.policy: {text}"))))
             },
         )?;
         // Maps a validation error to its position.
@@ -256,27 +272,27 @@ impl File {
             RecommendationError::BadName { what: "namespace", .. } => {
                 namespace.as_ref().map(|namespace| document.place(namespace.referenced))
             }
-            RecommendationError::Nothing { container: name }
+            RecommendationError::NoValues { container: name }
             | RecommendationError::RequestAboveLimit { container: name, .. }
             | RecommendationError::BadName { name, .. } => by_container.get(name).copied().or(Some(at_containers)),
         };
         let recommendation = Recommendation::new(reference, containers)
-            .map_err(|error| Fault { place: place(&error), text: error.to_string() })?;
-        Ok(Wanted { recommendation, policy, origin, namespaced: namespace.is_some(), advice: None })
+            .map_err(|error| InputError { place: place(&error), text: error.to_string() })?;
+        Ok(LoadedRecommendation { recommendation, policy, origin, namespaced: namespace.is_some(), advice: None })
     }
 }
 
 impl Workload {
-    fn kind(&self, document: &Document<'_>) -> Result<WorkloadKind, Fault> {
+    fn kind(&self, document: &Document<'_>) -> Result<WorkloadKind, InputError> {
         let given = &self.kind.value;
         let names = [&WorkloadKind::RECOMMENDED[..], &[WorkloadKind::Job]].concat();
         let names = names.into_iter().map(WorkloadKind::name).collect::<Vec<_>>();
-        let known = WorkloadKind::named(given);
+        let known = WorkloadKind::from_kind(given);
         // Another version is told first: what else is wrong may follow from it.
         let wanted = known.unwrap_or(WorkloadKind::Deployment).api_version();
         if let Some(version) = self.api_version.as_ref().filter(|version| version.value != wanted) {
             let text = format!("spec.workload.apiVersion is {}; expected {wanted}", quote(&version.value));
-            return Err(Fault::at(document.place(version.referenced), text));
+            return Err(InputError::at(document.place(version.referenced), text));
         }
         known.ok_or_else(|| {
             let hint = match nearest(given, names.iter().copied()) {
@@ -284,7 +300,7 @@ impl Workload {
                 Some(near) => format!("did you mean \"{near}\"?"),
             };
             let text = format!("spec.workload.kind {} cannot be resized; {hint}", quote(given));
-            Fault::at(document.place(self.kind.referenced), text)
+            InputError::at(document.place(self.kind.referenced), text)
         })
     }
 }
@@ -293,31 +309,31 @@ impl Workload {
 fn resources(
     document: &Document<'_>,
     all: Vec<Container>,
-    place: Place,
-) -> Result<(ContainerResources, BTreeMap<String, Place>), Fault> {
+    place: SourceSpan,
+) -> Result<(ContainerResources, BTreeMap<String, SourceSpan>), InputError> {
     if all.len() > MAX_CONTAINERS {
         let text = format!("spec.containers names {} containers: at most {MAX_CONTAINERS} are allowed", all.len());
-        return Err(Fault::at(place, text));
+        return Err(InputError::at(place, text));
     }
     let (mut containers, mut places) = (ContainerResources::new(), BTreeMap::new());
     for Container { name, requests, limits } in all {
         let (requests, limits) = (requests.unwrap_or_default(), limits.unwrap_or_default());
         let given = [
-            (Key::RequestsCpu, requests.cpu),
-            (Key::RequestsMemory, requests.memory),
-            (Key::LimitsCpu, limits.cpu),
-            (Key::LimitsMemory, limits.memory),
+            (ResourceKey::RequestsCpu, requests.cpu),
+            (ResourceKey::RequestsMemory, requests.memory),
+            (ResourceKey::LimitsCpu, limits.cpu),
+            (ResourceKey::LimitsMemory, limits.memory),
         ];
         let mut block = Resources::default();
         for (key, given) in given.into_iter().filter_map(|(key, given)| Some((key, given?))) {
             let value = amount::parse(key, &given.value);
-            let fault = |why| Fault::at(document.place(given.referenced), format!("{key}: {why}"));
+            let fault = |why| InputError::at(document.place(given.referenced), format!("{key}: {why}"));
             block.set(key, Some(value.map_err(fault)?));
         }
         let place = document.place(name.referenced);
         if let Some(first) = places.insert(name.value.clone(), place) {
             let text = format!("container {} is duplicated, first on line {}", quote(&name.value), first.line);
-            return Err(Fault::at(place, text));
+            return Err(InputError::at(place, text));
         }
         containers.insert(name.value, block);
     }

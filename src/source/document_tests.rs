@@ -26,12 +26,12 @@ spec:
 
 fn show(content: &str) -> String {
     match read("web.yaml", content, "default") {
-        Err(complaint) => complaint.to_string(),
-        Ok(all) => all.wanted.iter().map(show_one).collect::<Vec<_>>().join("\n"),
+        Err(diagnostic) => diagnostic.to_string(),
+        Ok(all) => all.recommendations.iter().map(show_one).collect::<Vec<_>>().join("\n"),
     }
 }
 
-fn show_one(wanted: &Wanted) -> String {
+fn show_one(wanted: &LoadedRecommendation) -> String {
     let made = &wanted.recommendation;
     let containers = made.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
     format!("{} {}/{} {}", wanted.origin, made.workload.namespace, made.workload, containers.join(" "))
@@ -49,7 +49,7 @@ fn a_good_file_is_read() {
         show(GOOD),
         "web.yaml:1 shop/deployment/web app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi"
     );
-    let policy = read("web.yaml", GOOD, "default").unwrap().wanted.remove(0).policy;
+    let policy = read("web.yaml", GOOD, "default").unwrap().recommendations.remove(0).policy;
     assert_eq!(policy.steps.unwrap().to_string(), "10%,3,100%");
     assert_eq!(policy.pause, Some(std::time::Duration::from_mins(1)));
     assert_eq!((policy.max_in_flight, policy.allow_one_way), (Some(8), Some(true)));
@@ -70,7 +70,7 @@ fn the_example_of_the_documentation_is_read() {
 fn the_analysis_is_read_field_by_field() {
     let policy = "policy:\n    analysis:\n      evaluators: [cpu-throttling, \"memory-headroom:0.9\"]\n      threshold: 30%\n      looks: 1\n      prometheus: {url: \"https://p.example\", headers: {X-Scope-OrgID: a}}\n";
     let text = GOOD.split("  policy:").next().unwrap().to_owned() + "  " + policy;
-    let analysis = read("web.yaml", &text, "default").unwrap().wanted.remove(0).policy.analysis.unwrap();
+    let analysis = read("web.yaml", &text, "default").unwrap().recommendations.remove(0).policy.analysis.unwrap();
     assert_eq!((analysis.evaluators.unwrap().len(), analysis.looks), (2, Some(1)));
     assert_eq!(analysis.threshold, Some("0.3".parse().unwrap()));
     let wrong = show(&text.replace("looks:", "loks:"));
@@ -392,11 +392,11 @@ fn text_that_is_not_yaml_is_shown_where_it_breaks() {
 #[test]
 fn ten_thousand_containers_are_refused() {
     let many = (0..10_000).map(|i| format!("{{name: c{i}, limits: {{cpu: 1}}}}")).collect::<Vec<_>>().join(", ");
-    let complaint = with(
+    let diagnostic = with(
         "\n  - name: app\n    requests: {cpu: 250m, memory: 256Mi}\n    limits: {memory: 512Mi}\n",
         &format!(" [{many}]\n"),
     );
-    let first = complaint.lines().next().unwrap();
+    let first = diagnostic.lines().next().unwrap();
     assert_eq!(first, "web.yaml:6:15: spec.containers names 10000 containers: at most 256 are allowed");
 }
 

@@ -18,7 +18,7 @@ pub const MAX_BYTES: u64 = 256 << 20;
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// Maximum recursion depth, which guards against directory cycles.
-const MAX_FOLDERS: usize = 32;
+const MAX_DIRECTORY_DEPTH: usize = 32;
 
 /// Expands a `-f` argument to a sorted list of files.
 pub fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceError> {
@@ -28,7 +28,7 @@ pub fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceErr
         return Ok(vec![path.to_owned()]);
     }
     let mut files = Vec::new();
-    collect(path, if recursive { MAX_FOLDERS } else { 0 }, &mut files)?;
+    collect(path, if recursive { MAX_DIRECTORY_DEPTH } else { 0 }, &mut files)?;
     if files.is_empty() {
         return Err(SourceError::EmptyDirectory { name: clean(argument) });
     }
@@ -64,22 +64,22 @@ pub fn read(path: &Path, notice: Notice) -> Result<String, SourceError> {
         return read_stream(&name, File::open(path).map_err(failed)?);
     }
     // A named pipe blocks until a writer opens it, and again until the writer closes it.
-    noticed(&name, notice, || read_stream(&name, File::open(path).map_err(failed)?))
+    with_wait_notice(&name, notice, || read_stream(&name, File::open(path).map_err(failed)?))
 }
 
 /// A callback for informational messages.
 pub type Notice = fn(&str);
 
 /// How long a read may block before a notice is printed.
-const SILENCE: Duration = Duration::from_secs(2);
+const NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs `read`, and prints a notice if it blocks for long.
-pub fn noticed<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
+pub fn with_wait_notice<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
     let (done, over) = mpsc::channel::<()>();
     let name = clean(&masked(name));
     // The thread exits when the channel closes.
     std::thread::spawn(move || {
-        if over.recv_timeout(SILENCE) == Err(mpsc::RecvTimeoutError::Timeout) {
+        if over.recv_timeout(NOTICE_DELAY) == Err(mpsc::RecvTimeoutError::Timeout) {
             notice(&format!("waiting for {name}: no end of input yet (press Ctrl-C to cancel)"));
         }
     });

@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::complaint::{Complaint, Fault, Place, clean, quote};
-use super::{Found, Origin, Sources, Unusable, Wanted, amount, krr_table, krr_tree};
-use crate::core::advice::Advice;
+use super::complaint::{Diagnostic, InputError, SourceSpan, clean, quote};
+use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, amount, krr_table, krr_tree};
+use crate::core::advice::RecommenderOptions;
 use crate::core::policy::PolicyPatch;
 use crate::core::recommendation::Recommendation;
-use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 /// KRR's placeholders for a missing recommendation.
-const NOTHING: [&str; 6] = ["", "?", "unset", "none", "null", "nan"];
+const NO_VALUE: [&str; 6] = ["", "?", "unset", "none", "null", "nan"];
 
 /// One container of a report.
 #[derive(Debug)]
@@ -27,33 +27,33 @@ pub struct Scan {
     pub name: String,
     pub container: String,
     /// The recommended values, unparsed.
-    pub values: Vec<(Key, String)>,
+    pub values: Vec<(ResourceKey, String)>,
     /// Whether the row names its workload, instead of continuing the previous row.
     pub is_named: bool,
 }
 
 /// Parses a KRR report. `None` if the text is not one.
-pub fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<Found>, Complaint> {
+pub fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<SourceContents>, Diagnostic> {
     let scans = match krr_table::read(content) {
         Some(scans) => Some(scans),
         None => krr_tree::read(content).map_err(|fault| fault.in_source(source, content))?,
     };
-    let gather = |scans| gather(source, scans, sources).map_err(|fault| fault.in_source(source, content));
+    let gather = |scans| to_recommendations(source, scans, sources).map_err(|fault| fault.in_source(source, content));
     scans.map(gather).transpose()
 }
 
-fn at(line: usize) -> Place {
-    Place { line, column: 1, width: 1 }
+fn at(line: usize) -> SourceSpan {
+    SourceSpan { line, column: 1, width: 1 }
 }
 
-fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<Found, Fault> {
-    of_one_cluster(&mut scans, source, sources)?;
-    let mut found = Found::default();
+fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<SourceContents, InputError> {
+    retain_current_cluster(&mut scans, source, sources)?;
+    let mut found = SourceContents::default();
     let mut workloads = BTreeMap::<WorkloadRef, (usize, ContainerResources)>::new();
     let mut seen = BTreeSet::new();
     for scan in scans {
         let (line, who) = (scan.line, format!("{}/{}", scan.kind.to_lowercase(), scan.name));
-        let unusable = |text: String| Unusable { who: who.clone(), why: Fault::at(at(line), text) };
+        let unusable = |text: String| UnusableEntry { workload: who.clone(), error: InputError::at(at(line), text) };
         let Some(kind) = WorkloadKind::RECOMMENDED.into_iter().find(|kind| kind.name() == scan.kind) else {
             found.unusable.push(unusable(format!("a {} is not supported in reports", quote(&scan.kind))));
             continue;
@@ -63,20 +63,20 @@ fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<F
             found.unusable.push(unusable(format!("line {line} names no workload and container")));
             continue;
         }
-        if !scan.is_named && !sources.checked {
+        if !scan.is_named && !sources.validates_containers {
             let text = format!(
                 "container {} may belong to another workload named {}: this table omits the kind; use krr's csv-raw",
                 quote(&scan.container),
                 quote(&scan.name)
             );
-            return Err(Fault::at(at(line), text));
+            return Err(InputError::at(at(line), text));
         }
         let workload = WorkloadRef { kind, namespace: scan.namespace, name: scan.name };
         // Checked even without a recommendation, because the other row may belong to a different workload.
         if !seen.insert((workload.clone(), scan.container.clone())) {
             let container = quote(&scan.container);
             let text = format!("container {container} of {who} is duplicated: use krr's csv-raw, for one cluster");
-            return Err(Fault::at(at(line), text));
+            return Err(InputError::at(at(line), text));
         }
         let values = match values(&scan.values) {
             Ok(values) if values.is_empty() => {
@@ -99,19 +99,19 @@ fn gather(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<F
     }
     for (workload, (line, containers)) in workloads {
         let recommendation =
-            Recommendation::new(workload, containers).map_err(|error| Fault::at(at(line), error.to_string()))?;
+            Recommendation::new(workload, containers).map_err(|error| InputError::at(at(line), error.to_string()))?;
         let origin = Origin { source: source.to_owned(), document: None, line: Some(line) };
-        let (policy, advice) = (PolicyPatch::default(), Some(Advice::default()));
-        found.wanted.push(Wanted { recommendation, policy, origin, namespaced: true, advice });
+        let (policy, advice) = (PolicyPatch::default(), Some(RecommenderOptions::default()));
+        found.recommendations.push(LoadedRecommendation { recommendation, policy, origin, namespaced: true, advice });
     }
     Ok(found)
 }
 
 /// Keeps only the current context's entries. KRR names clusters by kubeconfig context.
-fn of_one_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) -> Result<(), Fault> {
+fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) -> Result<(), InputError> {
     let clusters = scans.iter().filter_map(|scan| scan.cluster.as_deref()).collect::<BTreeSet<_>>();
     let names = clusters.iter().map(|cluster| quote(cluster)).collect::<Vec<_>>().join(", ");
-    let (name, context) = (clean(source), sources.here.context.as_deref());
+    let (name, context) = (clean(source), sources.scope.context.as_deref());
     match context {
         Some(context) if clusters.contains(context) => {
             if clusters.len() > 1 {
@@ -133,16 +133,16 @@ fn of_one_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) ->
     let text = format!(
         "this report covers several clusters ({names}): choose one with --context (or, for a rollout, several with --contexts {all}), or report on one with krr simple -c {first}"
     );
-    Err(Fault { place: None, text })
+    Err(InputError { place: None, text })
 }
 
-fn values(given: &[(Key, String)]) -> Result<Resources, String> {
+fn values(given: &[(ResourceKey, String)]) -> Result<Resources, String> {
     let mut values = Resources::default();
     for (key, text) in given {
         if text.contains("E+") {
             return Err(format!("{key}: {} was rounded by a spreadsheet", quote(text)));
         }
-        let is_nothing = NOTHING.contains(&text.to_ascii_lowercase().as_str());
+        let is_nothing = NO_VALUE.contains(&text.to_ascii_lowercase().as_str());
         let value =
             if is_nothing { None } else { Some(amount::parse(*key, text).map_err(|why| format!("{key}: {why}"))?) };
         values.set(*key, value);

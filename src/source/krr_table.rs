@@ -5,13 +5,13 @@ use csv::{ReaderBuilder, StringRecord, Trim};
 
 use super::krr::Scan;
 use super::text::Lines;
-use crate::core::resources::Key;
+use crate::core::resources::ResourceKey;
 
-const VALUES: [(Key, &str); 4] = [
-    (Key::RequestsCpu, "CPU Requests"),
-    (Key::RequestsMemory, "Memory Requests"),
-    (Key::LimitsCpu, "CPU Limits"),
-    (Key::LimitsMemory, "Memory Limits"),
+const VALUES: [(ResourceKey, &str); 4] = [
+    (ResourceKey::RequestsCpu, "CPU Requests"),
+    (ResourceKey::RequestsMemory, "Memory Requests"),
+    (ResourceKey::LimitsCpu, "CPU Limits"),
+    (ResourceKey::LimitsMemory, "Memory Limits"),
 ];
 
 /// The columns that identify a KRR table.

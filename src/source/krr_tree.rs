@@ -7,10 +7,10 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_saphyr::Spanned;
 
-use super::complaint::Fault;
+use super::complaint::InputError;
 use super::krr::Scan;
 use super::text::{Lines, document_from};
-use crate::core::resources::Key;
+use crate::core::resources::ResourceKey;
 
 #[derive(Deserialize)]
 struct Report<T> {
@@ -43,22 +43,22 @@ struct Recommended {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Amounts {
-    cpu: Figure,
-    memory: Figure,
+    cpu: KrrValue,
+    memory: KrrValue,
 }
 
 /// A recommended value: an object with a severity or, in older reports, a scalar.
 #[derive(Default)]
-struct Figure(String);
+struct KrrValue(String);
 
 impl Entry {
     fn scan(self, line: usize) -> Scan {
         let Recommended { requests, limits } = self.recommended;
         let values = vec![
-            (Key::RequestsCpu, requests.cpu.0),
-            (Key::RequestsMemory, requests.memory.0),
-            (Key::LimitsCpu, limits.cpu.0),
-            (Key::LimitsMemory, limits.memory.0),
+            (ResourceKey::RequestsCpu, requests.cpu.0),
+            (ResourceKey::RequestsMemory, requests.memory.0),
+            (ResourceKey::LimitsCpu, limits.cpu.0),
+            (ResourceKey::LimitsMemory, limits.memory.0),
         ];
         let Object { cluster, kind, namespace, name, container } = self.object;
         Scan { line, cluster, kind, namespace, name, container, values, is_named: true }
@@ -66,7 +66,7 @@ impl Entry {
 }
 
 /// Parses the entries. `None` if the text is not a report.
-pub fn read(content: &str) -> Result<Option<Vec<Scan>>, Fault> {
+pub fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
     let is_json = content.split("\"scans\"").skip(1).any(|rest| rest.trim_start().starts_with(':'));
     if is_json && let Some(scans) = json(content) {
         return Ok(Some(scans));
@@ -102,43 +102,43 @@ fn json(content: &str) -> Option<Vec<Scan>> {
     (read > 0).then_some(scans)
 }
 
-impl<'de> Deserialize<'de> for Figure {
+impl<'de> Deserialize<'de> for KrrValue {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(FigureVisitor)
+        deserializer.deserialize_any(KrrValueVisitor)
     }
 }
 
-struct FigureVisitor;
+struct KrrValueVisitor;
 
-impl<'de> Visitor<'de> for FigureVisitor {
-    type Value = Figure;
+impl<'de> Visitor<'de> for KrrValueVisitor {
+    type Value = KrrValue;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a number")
     }
 
-    fn visit_unit<E>(self) -> Result<Figure, E> {
-        Ok(Figure::default())
+    fn visit_unit<E>(self) -> Result<KrrValue, E> {
+        Ok(KrrValue::default())
     }
 
-    fn visit_f64<E>(self, value: f64) -> Result<Figure, E> {
-        Ok(Figure(value.to_string()))
+    fn visit_f64<E>(self, value: f64) -> Result<KrrValue, E> {
+        Ok(KrrValue(value.to_string()))
     }
 
-    fn visit_u64<E>(self, value: u64) -> Result<Figure, E> {
-        Ok(Figure(value.to_string()))
+    fn visit_u64<E>(self, value: u64) -> Result<KrrValue, E> {
+        Ok(KrrValue(value.to_string()))
     }
 
-    fn visit_i64<E>(self, value: i64) -> Result<Figure, E> {
-        Ok(Figure(value.to_string()))
+    fn visit_i64<E>(self, value: i64) -> Result<KrrValue, E> {
+        Ok(KrrValue(value.to_string()))
     }
 
-    fn visit_str<E>(self, value: &str) -> Result<Figure, E> {
-        Ok(Figure(value.to_owned()))
+    fn visit_str<E>(self, value: &str) -> Result<KrrValue, E> {
+        Ok(KrrValue(value.to_owned()))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Figure, A::Error> {
-        let mut figure = Figure::default();
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<KrrValue, A::Error> {
+        let mut figure = KrrValue::default();
         while let Some(key) = map.next_key::<String>()? {
             if key == "value" {
                 figure = map.next_value()?;

@@ -16,17 +16,21 @@ fn file(name: &str) -> String {
     )
 }
 
-async fn load_with(arguments: &[&str], recursive: bool, mut stdin: &[u8]) -> Result<Vec<Wanted>, SourceError> {
+async fn load_with(
+    arguments: &[&str],
+    recursive: bool,
+    mut stdin: &[u8],
+) -> Result<Vec<LoadedRecommendation>, SourceError> {
     let files = arguments.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let here = Here { namespace: "shop".into(), ..Here::default() };
+    let here = SourceScope { namespace: "shop".into(), ..SourceScope::default() };
     load(&sources(&files, recursive, &here), &mut stdin).await
 }
 
-fn sources<'a>(files: &'a [String], recursive: bool, here: &'a Here) -> Sources<'a> {
-    Sources { files, recursive, notice: |_| {}, here, checked: true, strict: false, named: None }
+fn sources<'a>(files: &'a [String], recursive: bool, scope: &'a SourceScope) -> Sources<'a> {
+    Sources { files, recursive, notice: |_| {}, scope, validates_containers: true, strict: false, named: None }
 }
 
-fn show(result: Result<Vec<Wanted>, SourceError>) -> String {
+fn show(result: Result<Vec<LoadedRecommendation>, SourceError>) -> String {
     match result {
         Ok(all) => all.iter().map(|one| one.recommendation.workload.name.clone()).collect::<Vec<_>>().join(" "),
         Err(error) => error.to_string(),
@@ -88,7 +92,7 @@ async fn oversized_input_is_rejected() {
     large.set_len(257 << 20).unwrap();
     assert_snapshot!(show(load_with(&[&format!("{name}/large.yaml")], false, b"").await).replace(&name, "DIR"), @"DIR/large.yaml is 257.0 MiB: a recommendation file may be at most 256 MiB");
     let files = ["-".to_owned()];
-    let here = Here::default();
+    let here = SourceScope::default();
     assert_snapshot!(load(&sources(&files, false, &here), &mut io::repeat(b'#')).await.unwrap_err(), @"standard input is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
 }
 

@@ -1,6 +1,6 @@
 //! Recommendation sources: files, directories, standard input, URLs and `--set`.
 //!
-//! Each yields a [`Wanted`]: a validated [`Recommendation`] with its policy and origin. Each third-party format
+//! Each yields a [`LoadedRecommendation`]: a validated [`Recommendation`] with its policy and origin. Each third-party format
 //! (`VerticalPodAutoscaler`, KRR) has its own module. Nothing here accesses a cluster.
 
 mod amount;
@@ -21,17 +21,17 @@ use std::io::{self, Read};
 
 use serde::Serialize;
 
-use self::complaint::{Complaint, Fault, Place, clean};
+use self::complaint::{Diagnostic, InputError, SourceSpan, clean};
 pub use self::files::Notice;
 pub use self::url::{UrlError, is_url};
-use crate::core::advice::Advice;
+use crate::core::advice::RecommenderOptions;
 use crate::core::policy::PolicyPatch;
 use crate::core::recommendation::{Recommendation, RecommendationError};
 use crate::core::workload::WorkloadRef;
 
 /// A recommendation loaded from a source.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Wanted {
+pub struct LoadedRecommendation {
     pub recommendation: Recommendation,
     /// The source's policy. Flags override it.
     pub policy: PolicyPatch,
@@ -39,7 +39,7 @@ pub struct Wanted {
     /// Whether the source specifies the namespace.
     pub namespaced: bool,
     /// Set for a recommender's output, which must be fitted to the workload's template.
-    pub advice: Option<Advice>,
+    pub advice: Option<RecommenderOptions>,
 }
 
 /// The location of a recommendation.
@@ -57,8 +57,8 @@ pub struct Origin {
 }
 
 impl Origin {
-    fn place(&self) -> Place {
-        Place { line: self.line.unwrap_or(1), column: 1, width: 1 }
+    fn place(&self) -> SourceSpan {
+        SourceSpan { line: self.line.unwrap_or(1), column: 1, width: 1 }
     }
 }
 
@@ -71,11 +71,11 @@ impl fmt::Display for Origin {
 
 /// The current namespace and context.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Here {
+pub struct SourceScope {
     /// The default for recommendations without a namespace.
     pub namespace: String,
     /// Whether `-n` was given, which filters out other namespaces.
-    pub is_given: bool,
+    pub is_explicit: bool,
     /// The kubeconfig context.
     pub context: Option<String>,
 }
@@ -89,9 +89,9 @@ pub struct Sources<'a> {
     pub recursive: bool,
     /// Receives notices about blocked reads and skipped entries.
     pub notice: Notice,
-    pub here: &'a Here,
+    pub scope: &'a SourceScope,
     /// Whether the caller validates container names against the workload.
-    pub checked: bool,
+    pub validates_containers: bool,
     /// Whether to fail instead of skipping unusable entries.
     pub strict: bool,
     /// The workload named on the command line, if any.
@@ -100,24 +100,24 @@ pub struct Sources<'a> {
 
 /// The contents of one source.
 #[derive(Debug, Default)]
-pub struct Found {
-    pub wanted: Vec<Wanted>,
+pub struct SourceContents {
+    pub recommendations: Vec<LoadedRecommendation>,
     /// Only for third-party formats. An invalid kapr file is rejected as a whole.
-    pub unusable: Vec<Unusable>,
+    pub unusable: Vec<UnusableEntry>,
 }
 
 /// A skipped entry of a recommender's output.
 #[derive(Debug)]
-pub struct Unusable {
+pub struct UnusableEntry {
     /// The workload, such as `deployment/web`.
-    pub who: String,
-    pub why: Fault,
+    pub workload: String,
+    pub error: InputError,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     #[error(transparent)]
-    Document(#[from] Box<Complaint>),
+    Document(#[from] Box<Diagnostic>),
     #[error(transparent)]
     Set(#[from] set::SetError),
     #[error("--set: {0}")]
@@ -141,29 +141,32 @@ pub enum SourceError {
     #[error("{name} has unusable entries: {what}")]
     Unusable { name: String, what: String },
     #[error("{name} has no recommendation for namespace {namespace}, only for {others}: omit -n, or use one of those")]
-    Elsewhere { name: String, namespace: String, others: String },
+    OtherNamespaces { name: String, namespace: String, others: String },
     #[error("{name} contains no recommendation: expected kind Recommendation, apiVersion {}", document::API_VERSION)]
-    Nothing { name: String },
+    Empty { name: String },
     #[error("-f - is given twice: standard input can be read once")]
     StdinTwice,
     #[error("{} in namespace {} has two recommendations: {} and {}", .0.workload, .0.workload.namespace, .0.first, .0.second)]
-    Twice(Box<Twice>),
+    Duplicate(Box<DuplicateRecommendation>),
 }
 
 /// One workload with two recommendations.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Twice {
+pub struct DuplicateRecommendation {
     pub workload: WorkloadRef,
     pub first: Origin,
     pub second: Origin,
 }
 
 /// Loads the recommendations of all `-f` arguments, in order. Fails if there are none, or two for one workload.
-pub async fn load(sources: &Sources<'_>, stdin: &mut (dyn Read + Send)) -> Result<Vec<Wanted>, SourceError> {
-    let (mut all, mut names) = (Found::default(), Vec::new());
+pub async fn load(
+    sources: &Sources<'_>,
+    stdin: &mut (dyn Read + Send),
+) -> Result<Vec<LoadedRecommendation>, SourceError> {
+    let (mut all, mut names) = (SourceContents::default(), Vec::new());
     let mut add = |name: &str, text: &str| {
         let found = read_text(name, text, sources)?;
-        all.wanted.extend(found.wanted);
+        all.recommendations.extend(found.recommendations);
         all.unusable.extend(found.unusable);
         names.push(clean(name));
         Ok::<_, SourceError>(())
@@ -173,7 +176,7 @@ pub async fn load(sources: &Sources<'_>, stdin: &mut (dyn Read + Send)) -> Resul
         if argument == "-" {
             let stream = stdin.take().ok_or(SourceError::StdinTwice)?;
             let name = "standard input";
-            add(name, &files::noticed(name, sources.notice, || files::read_stream(name, stream))?)?;
+            add(name, &files::with_wait_notice(name, sources.notice, || files::read_stream(name, stream))?)?;
         } else if url::is_url(argument) {
             let (name, text) = url::read(argument).await?;
             add(&name, &text)?;
@@ -183,48 +186,56 @@ pub async fn load(sources: &Sources<'_>, stdin: &mut (dyn Read + Send)) -> Resul
             }
         }
     }
-    let wanted = choose(all, &names.join(", "), sources)?;
-    refuse_twice(&wanted)?;
+    let wanted = select_in_scope(all, &names.join(", "), sources)?;
+    reject_duplicates(&wanted)?;
     Ok(wanted)
 }
 
 /// Builds a recommendation from `--set` values.
-pub fn from_set(texts: &[String], workload: WorkloadRef) -> Result<Wanted, SourceError> {
+pub fn from_set(texts: &[String], workload: WorkloadRef) -> Result<LoadedRecommendation, SourceError> {
     let recommendation = Recommendation::new(workload, set::parse_all(texts)?).map_err(SourceError::Invalid)?;
     let origin = Origin { source: "--set".to_owned(), document: None, line: None };
-    Ok(Wanted { recommendation, policy: PolicyPatch::default(), origin, namespaced: false, advice: None })
+    Ok(LoadedRecommendation { recommendation, policy: PolicyPatch::default(), origin, namespaced: false, advice: None })
 }
 
-fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<Found, SourceError> {
+fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceContents, SourceError> {
     let found = match krr::read(name, text, sources).map_err(Box::new)? {
         Some(found) => found,
-        None => document::read(name, text, &sources.here.namespace).map_err(Box::new)?,
+        None => document::read(name, text, &sources.scope.namespace).map_err(Box::new)?,
     };
-    if found.wanted.is_empty() && found.unusable.is_empty() {
-        return Err(SourceError::Nothing { name: clean(name) });
+    if found.recommendations.is_empty() && found.unusable.is_empty() {
+        return Err(SourceError::Empty { name: clean(name) });
     }
     Ok(found)
 }
 
 /// Filters by namespace and reports skipped entries. Fails if nothing remains.
-fn choose(found: Found, name: &str, sources: &Sources<'_>) -> Result<Vec<Wanted>, SourceError> {
-    let Found { wanted, mut unusable } = found;
-    let Here { namespace, is_given, .. } = sources.here;
+fn select_in_scope(
+    found: SourceContents,
+    name: &str,
+    sources: &Sources<'_>,
+) -> Result<Vec<LoadedRecommendation>, SourceError> {
+    let SourceContents { recommendations, mut unusable } = found;
+    let SourceScope { namespace, is_explicit, .. } = sources.scope;
     // If a workload is named, ignore problems with the others.
-    unusable.retain(|one| sources.named.is_none_or(|named| one.who == named.to_string()));
+    unusable.retain(|one| sources.named.is_none_or(|named| one.workload == named.to_string()));
     if !unusable.is_empty() {
         let what = summary(&unusable);
-        if sources.strict || wanted.is_empty() {
+        if sources.strict || recommendations.is_empty() {
             return Err(SourceError::Unusable { name: name.to_owned(), what });
         }
         (sources.notice)(&format!("skipped from {name}: {what}"));
     }
-    let is_meant = |one: &Wanted| !is_given || one.recommendation.workload.namespace == *namespace;
-    let (here, others) = wanted.into_iter().partition::<Vec<_>, _>(is_meant);
+    let is_meant = |one: &LoadedRecommendation| !is_explicit || one.recommendation.workload.namespace == *namespace;
+    let (here, others) = recommendations.into_iter().partition::<Vec<_>, _>(is_meant);
     let elsewhere = others.iter().map(|one| one.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
     let elsewhere = elsewhere.into_iter().collect::<Vec<_>>().join(", ");
     if here.is_empty() {
-        return Err(SourceError::Elsewhere { name: name.to_owned(), namespace: namespace.clone(), others: elsewhere });
+        return Err(SourceError::OtherNamespaces {
+            name: name.to_owned(),
+            namespace: namespace.clone(),
+            others: elsewhere,
+        });
     }
     if !others.is_empty() && sources.named.is_none() {
         let count = others.len();
@@ -234,11 +245,11 @@ fn choose(found: Found, name: &str, sources: &Sources<'_>) -> Result<Vec<Wanted>
 }
 
 /// Summarizes skipped entries in one line, grouped by reason.
-fn summary(unusable: &[Unusable]) -> String {
+fn summary(unusable: &[UnusableEntry]) -> String {
     const SHOWN: usize = 3;
     let mut reasons = BTreeMap::<&str, Vec<&str>>::new();
     for one in unusable {
-        reasons.entry(&one.why.text).or_default().push(&one.who);
+        reasons.entry(&one.error.text).or_default().push(&one.workload);
     }
     let more =
         |all: usize, word: &str| if all > SHOWN { format!(" and {} more{word}", all - SHOWN) } else { String::new() };
@@ -254,12 +265,12 @@ fn summary(unusable: &[Unusable]) -> String {
 }
 
 /// Rejects duplicates, which would make the result depend on file order.
-fn refuse_twice(wanted: &[Wanted]) -> Result<(), SourceError> {
+fn reject_duplicates(wanted: &[LoadedRecommendation]) -> Result<(), SourceError> {
     let mut seen = BTreeMap::new();
     for one in wanted {
         let workload = &one.recommendation.workload;
         if let Some(first) = seen.insert(workload, &one.origin) {
-            return Err(SourceError::Twice(Box::new(Twice {
+            return Err(SourceError::Duplicate(Box::new(DuplicateRecommendation {
                 workload: workload.clone(),
                 first: first.clone(),
                 second: one.origin.clone(),

@@ -3,7 +3,7 @@
 use super::amount;
 use super::complaint::quote;
 use crate::core::nearest::nearest;
-use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
 
 /// An invalid `--set` value. Columns refer to the flag's value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -19,9 +19,9 @@ pub enum SetError {
     #[error("--set {text}: unknown key {key} at column {column}; {hint}")]
     UnknownKey { text: String, key: String, column: usize, hint: String },
     #[error("--set {text}: {key} at column {column} is duplicated")]
-    KeyTwice { text: String, key: Key, column: usize },
+    KeyTwice { text: String, key: ResourceKey, column: usize },
     #[error("--set {text}: {key} at column {column}: {why}")]
-    BadQuantity { text: String, key: Key, column: usize, why: String },
+    BadQuantity { text: String, key: ResourceKey, column: usize, why: String },
     #[error("container {0} is in more than one --set: write all its values in one, separated by commas")]
     ContainerTwice(String),
 }
@@ -73,7 +73,7 @@ pub fn parse_all(texts: &[String]) -> Result<ContainerResources, SetError> {
     Ok(all)
 }
 
-fn parse_piece(text: &str, piece: &str, column: usize) -> Result<(Key, u64), SetError> {
+fn parse_piece(text: &str, piece: &str, column: usize) -> Result<(ResourceKey, u64), SetError> {
     let text = || quote(text);
     let Some((key, value)) = piece.split_once('=') else {
         return Err(SetError::NoValue { text: text(), piece: quote(piece), column });
@@ -90,9 +90,9 @@ fn parse_piece(text: &str, piece: &str, column: usize) -> Result<(Key, u64), Set
 }
 
 /// Looks up a key by its path. The error is a hint with the closest match.
-fn find_key(path: &str) -> Result<Key, String> {
-    Key::ALL.into_iter().find(|key| key.path() == path).ok_or_else(|| {
-        let known = Key::ALL.map(Key::path);
+fn find_key(path: &str) -> Result<ResourceKey, String> {
+    ResourceKey::ALL.into_iter().find(|key| key.path() == path).ok_or_else(|| {
+        let known = ResourceKey::ALL.map(ResourceKey::path);
         match nearest(path, known) {
             Some(near) => format!("did you mean {near:?}?"),
             None => format!("keys are {}", known.join(", ")),
@@ -153,7 +153,7 @@ mod tests {
         #[test]
         fn displayed_values_round_trip(block in crate::core::testing::any_block()) {
             // Less than a page of memory is rejected as a unit mistake.
-            let is_odd = |(key, value): (Key, u64)| !key.is_cpu() && (1..4096).contains(&value);
+            let is_odd = |(key, value): (ResourceKey, u64)| !key.is_cpu() && (1..4096).contains(&value);
             prop_assume!(!block.is_empty() && !block.present().any(is_odd));
             prop_assert_eq!(parse(&format!("app={block}")).unwrap(), ("app".to_owned(), block));
         }

@@ -9,7 +9,7 @@ use serde_saphyr::{
     Deserializer, Error, Location, Options, from_str_with_options, with_deserializer_from_str_with_options,
 };
 
-use super::complaint::{Fault, Place, clean, quote};
+use super::complaint::{InputError, SourceSpan, clean, quote};
 use crate::core::nearest::nearest;
 
 /// Maximum nesting depth, well above that of a recommendation in a list.
@@ -18,7 +18,7 @@ const MAX_DEPTH: usize = 64;
 const NO_OBJECT: &str = "expected a Recommendation, a VerticalPodAutoscaler or a KRR report";
 
 /// Commonly misplaced fields: the field, a valid sibling that identifies the context, and a hint.
-const ELSEWHERE: [(&str, &str, &str); 2] = [
+const MISPLACED_FIELDS: [(&str, &str, &str); 2] = [
     ("resources", "requests", "put requests and limits next to the container's name, not under resources"),
     ("namespace", "kind", "the namespace of a recommendation is written as metadata.namespace"),
 ];
@@ -137,44 +137,46 @@ fn yaml(text: &str) -> Vec<Range<usize>> {
 
 impl Document<'_> {
     /// Like [`Self::read`], but also reports YAML syntax errors as such. Use it for the first parse.
-    pub fn read_first<T: DeserializeOwned>(&self) -> Result<T, Fault> {
+    pub fn read_first<T: DeserializeOwned>(&self) -> Result<T, InputError> {
         from_str_with_options(self.text, options()).map_err(|error| {
             let fault = self.fault(&error);
             let is_syntax =
                 matches!(error, Error::ExternalMessage { .. } | Error::Eof { .. } | Error::UnknownAnchor { .. });
             match error {
-                _ if is_syntax => Fault { text: format!("not valid YAML: {}", fault.text), ..fault },
-                Error::Unexpected { expected: "mapping start", .. } => Fault { text: NO_OBJECT.to_owned(), ..fault },
+                _ if is_syntax => InputError { text: format!("not valid YAML: {}", fault.text), ..fault },
+                Error::Unexpected { expected: "mapping start", .. } => {
+                    InputError { text: NO_OBJECT.to_owned(), ..fault }
+                }
                 _ => fault,
             }
         })
     }
 
-    pub fn read<T: DeserializeOwned>(&self) -> Result<T, Fault> {
+    pub fn read<T: DeserializeOwned>(&self) -> Result<T, InputError> {
         self.read_with(PhantomData::<T>)
     }
 
-    pub fn read_with<'de, S: DeserializeSeed<'de>>(&'de self, seed: S) -> Result<S::Value, Fault> {
+    pub fn read_with<'de, S: DeserializeSeed<'de>>(&'de self, seed: S) -> Result<S::Value, InputError> {
         let read = |deserializer: Deserializer<'de, '_>| seed.deserialize(deserializer);
         with_deserializer_from_str_with_options(self.text, options(), read).map_err(|error| self.fault(&error))
     }
 
     /// Converts a parser location to a position in the whole text.
-    pub fn place(&self, location: Location) -> Place {
+    pub fn place(&self, location: Location) -> SourceSpan {
         let number = |number: u64| usize::try_from(number).unwrap_or(1).max(1);
         let (line, column) = (number(location.line()), number(location.column()));
-        self.moved(Place { line, column, width: number(location.span().len()) })
+        self.to_absolute(SourceSpan { line, column, width: number(location.span().len()) })
     }
 
     /// Converts a position in the document to one in the whole text.
-    pub fn moved(&self, place: Place) -> Place {
+    pub fn to_absolute(&self, place: SourceSpan) -> SourceSpan {
         let column = if place.line == 1 { self.before.1 + place.column } else { place.column };
-        Place { line: self.before.0 + place.line, column, ..place }
+        SourceSpan { line: self.before.0 + place.line, column, ..place }
     }
 
-    fn fault(&self, error: &Error) -> Fault {
+    fn fault(&self, error: &Error) -> InputError {
         let place = error.location().filter(|location| *location != Location::UNKNOWN).map(|at| self.place(at));
-        Fault { place, text: sentence(error) }
+        InputError { place, text: error_message(error) }
     }
 }
 
@@ -189,10 +191,10 @@ fn options() -> Options {
 }
 
 /// Words a deserialization error for the file's author.
-fn sentence(error: &Error) -> String {
+fn error_message(error: &Error) -> String {
     let elsewhere = |given: &str, expected: &[&'static str]| {
         let is_it = |(field, beside, _): &&(&str, &str, &str)| *field == given && expected.contains(beside);
-        ELSEWHERE.iter().find(is_it).map(|(.., hint)| (*hint).to_owned())
+        MISPLACED_FIELDS.iter().find(is_it).map(|(.., hint)| (*hint).to_owned())
     };
     let known = |given: &str, expected: &[&'static str], what: &str| match nearest(given, expected.iter().copied()) {
         Some(near) => format!("did you mean {near:?}?"),
@@ -210,7 +212,7 @@ fn sentence(error: &Error) -> String {
         Error::DuplicateMappingKey { key, .. } => {
             format!("field {} is duplicated", quote(key.as_deref().unwrap_or("")))
         }
-        Error::AliasError { error, .. } => sentence(error),
+        Error::AliasError { error, .. } => error_message(error),
         Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => format!("nested more than {MAX_DEPTH} levels deep"),
         Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } | Error::AliasReplayStackDepthExceeded { .. } => {
             "too much alias expansion: write the values out".to_owned()

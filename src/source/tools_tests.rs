@@ -12,11 +12,12 @@ thread_local! {
     static SAID: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Formats the recommendations and notices from loading `text` in the scope `here`.
-fn show_in(here: &Here, text: &str, checked: bool) -> String {
-    let notice = |text: &str| SAID.with_borrow_mut(|said| *said = format!("{text}\n"));
-    let sources = Sources { files: &[], recursive: false, notice, here, checked, strict: false, named: None };
-    let read = read_text("in", text, &sources).and_then(|found| choose(found, "in", &sources));
+/// Formats the recommendations and notices from loading `text` in the scope `scope`.
+fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> String {
+    let notice = |text: &str| SAID.with_borrow_mut(|output| *output = format!("{text}\n"));
+    let sources =
+        Sources { files: &[], recursive: false, notice, scope, validates_containers, strict: false, named: None };
+    let read = read_text("in", text, &sources).and_then(|found| select_in_scope(found, "in", &sources));
     let read = match read {
         Err(error) => error.to_string(),
         Ok(all) => all.iter().map(|one| show_one(one) + "\n").collect(),
@@ -25,12 +26,13 @@ fn show_in(here: &Here, text: &str, checked: bool) -> String {
 }
 
 fn show(text: &str) -> String {
-    show_in(&Here { namespace: "here".into(), ..Here::default() }, text, true)
+    show_in(&SourceScope { namespace: "here".into(), ..SourceScope::default() }, text, true)
 }
 
-fn show_one(one: &Wanted) -> String {
+fn show_one(one: &LoadedRecommendation) -> String {
     let made = &one.recommendation;
-    let follow = one.advice.as_ref().map(|advice| advice.limits_follow.iter().cloned().collect::<Vec<_>>().join(","));
+    let follow =
+        one.advice.as_ref().map(|advice| advice.proportional_limits.iter().cloned().collect::<Vec<_>>().join(","));
     let containers = made.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
     let (origin, namespace, workload) = (&one.origin, &made.workload.namespace, &made.workload);
     format!("{origin} {namespace}/{workload} {} [limits follow: {}]", containers.join(" "), follow.unwrap_or_default())
@@ -121,8 +123,8 @@ fn report(entries: &[String]) -> String {
     format!("{{\"scans\": [{}]}}", entries.join(",\n"))
 }
 
-fn stands(namespace: &str, is_given: bool, context: &str) -> Here {
-    Here { namespace: namespace.into(), is_given, context: Some(context.into()) }
+fn stands(namespace: &str, is_explicit: bool, context: &str) -> SourceScope {
+    SourceScope { namespace: namespace.into(), is_explicit, context: Some(context.into()) }
 }
 
 #[test]

@@ -42,7 +42,7 @@ pub fn is_url(argument: &str) -> bool {
 }
 
 /// Formats a URL without its user, password, query or fragment.
-pub fn shown(url: &Url) -> String {
+pub fn redacted(url: &Url) -> String {
     let mut url = url.clone();
     let _ = url.set_username("");
     let _ = url.set_password(None);
@@ -66,7 +66,7 @@ pub fn masked(text: &str) -> Cow<'_, str> {
 pub async fn read(argument: &str) -> Result<(String, String), SourceError> {
     let malformed = |why: String| UrlError::Malformed { url: clean(&masked(argument)), why };
     let url = Url::parse(argument).map_err(|error| malformed(error.to_string()))?;
-    let name = shown(&url);
+    let name = redacted(&url);
     if !allowed(&url) {
         return Err(UrlError::Scheme { url: name }.into());
     }

@@ -9,13 +9,13 @@ use flate2::write::GzEncoder;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::core::journal::{Append, Folded, JournalError, Record, SCHEMA};
+use crate::core::journal::{Append, CompactedHistory, JournalError, Record, SCHEMA};
 
 /// The key for the compacted history and the deny-list.
 pub const FOLDED: &str = "folded";
 
 /// Limit on the decompressed size of a whole record. 10,000 pods take about 2 MB, so a larger record is not kapr's.
-const MOST_UNPACKED: u64 = 32 << 20;
+const MAX_DECOMPRESSED: u64 = 32 << 20;
 
 /// The key of the `n`th write. Keys sort in write order.
 pub fn key(n: u64) -> String {
@@ -23,7 +23,7 @@ pub fn key(n: u64) -> String {
 }
 
 /// The sequence number of an entry key. `None` for other keys.
-pub fn number(key: &str) -> Option<u64> {
+pub fn sequence_number(key: &str) -> Option<u64> {
     key.strip_prefix('e').filter(|digits| digits.len() == 8)?.parse().ok()
 }
 
@@ -38,30 +38,33 @@ fn unpack<T: DeserializeOwned>(bytes: &[u8], budget: &mut u64) -> Result<T, Stri
     let mut json = Vec::new();
     let read = GzDecoder::new(bytes).take(*budget + 1).read_to_end(&mut json).map_err(|e| format!("not gzip: {e}"))?;
     let left = budget.checked_sub(u64::try_from(read).unwrap_or(u64::MAX));
-    *budget = left.ok_or_else(|| format!("the record unpacks to more than {} MiB", MOST_UNPACKED >> 20))?;
+    *budget = left.ok_or_else(|| format!("the record unpacks to more than {} MiB", MAX_DECOMPRESSED >> 20))?;
     serde_json::from_slice(&json).map_err(|e| e.to_string())
 }
 
 /// The error message for an entry in a newer record format, if it is one.
-fn newer(bytes: &[u8]) -> Option<String> {
+fn newer_format_error(bytes: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     struct Versioned {
         schema: u32,
     }
-    let Versioned { schema } = unpack(bytes, &mut MOST_UNPACKED.clone()).ok()?;
+    let Versioned { schema } = unpack(bytes, &mut MAX_DECOMPRESSED.clone()).ok()?;
     (schema > SCHEMA).then(|| JournalError::NewerSchema(schema).to_string())
 }
 
 /// Decodes a ConfigMap's data into the record and its entry keys, in order. Unknown keys are ignored.
 pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>), String> {
-    let mut budget = MOST_UNPACKED;
+    let mut budget = MAX_DECOMPRESSED;
     let folded = match data.get(FOLDED) {
-        Some(bytes) => unpack::<Folded>(bytes, &mut budget).map_err(|error| {
-            data.values().next().and_then(|first| newer(first)).unwrap_or_else(|| format!("key {FOLDED}: {error}"))
+        Some(bytes) => unpack::<CompactedHistory>(bytes, &mut budget).map_err(|error| {
+            data.values()
+                .next()
+                .and_then(|first| newer_format_error(first))
+                .unwrap_or_else(|| format!("key {FOLDED}: {error}"))
         })?,
-        None => Folded::default(),
+        None => CompactedHistory::default(),
     };
-    let keys = data.keys().filter(|key| number(key).is_some()).cloned().collect::<Vec<_>>();
+    let keys = data.keys().filter(|key| sequence_number(key).is_some()).cloned().collect::<Vec<_>>();
     // A valid record has at least one entry.
     if keys.is_empty() && !data.contains_key(FOLDED) {
         return Err("it has no entries".to_owned());
@@ -70,10 +73,10 @@ pub fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>),
         .iter()
         .map(|key| {
             let read = unpack::<Append>(&data[key], &mut budget);
-            read.map_err(|error| newer(&data[key]).unwrap_or_else(|| format!("key {key}: {error}")))
+            read.map_err(|error| newer_format_error(&data[key]).unwrap_or_else(|| format!("key {key}: {error}")))
         })
         .collect::<Result<Vec<_>, _>>()?;
-    let record = Record::fold(folded, appends).map_err(|e| e.to_string())?;
+    let record = Record::replay(folded, appends).map_err(|e| e.to_string())?;
     Ok((record, keys))
 }
 
@@ -93,9 +96,9 @@ mod tests {
     #[test]
     fn keys_sort_in_the_order_of_writing() {
         assert!(key(9) < key(10));
-        assert_eq!(number(&key(12)), Some(12));
-        assert_eq!(number("folded"), None);
-        assert_eq!(number("e12"), None);
+        assert_eq!(sequence_number(&key(12)), Some(12));
+        assert_eq!(sequence_number("folded"), None);
+        assert_eq!(sequence_number("e12"), None);
     }
 
     #[test]
@@ -103,7 +106,7 @@ mod tests {
         let data = BTreeMap::from([(key(1), pack(&append(SCHEMA))), ("note".to_owned(), b"mine".to_vec())]);
         let (record, keys) = decode(&data).unwrap();
         assert_eq!(keys, [key(1)]);
-        assert_eq!(record, Record::fold(Folded::default(), [append(SCHEMA)]).unwrap());
+        assert_eq!(record, Record::replay(CompactedHistory::default(), [append(SCHEMA)]).unwrap());
     }
 
     #[test]
@@ -117,14 +120,14 @@ mod tests {
 
     #[test]
     fn a_bomb_is_refused() {
-        let bomb = pack(&"a".repeat(usize::try_from(MOST_UNPACKED).unwrap() + 10));
+        let bomb = pack(&"a".repeat(usize::try_from(MAX_DECOMPRESSED).unwrap() + 10));
         assert!(decode(&BTreeMap::from([(key(1), bomb)])).unwrap_err().contains("more than 32 MiB"));
     }
 
     #[test]
     fn many_small_bombs_share_one_limit() {
         // Each entry is valid and within the limit on its own.
-        let half = usize::try_from(MOST_UNPACKED / 2).unwrap();
+        let half = usize::try_from(MAX_DECOMPRESSED / 2).unwrap();
         let large = pack(&Append { by: "a".repeat(half), ..append(SCHEMA) });
         assert!(large.len() < 100_000, "{} of the 1 MiB that a ConfigMap holds", large.len());
         let record = |keys: u64| (1..=keys).map(|n| (key(n), large.clone())).collect();

@@ -9,18 +9,18 @@ use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
-use super::configmap::{KubeStore, UID, metadata, object_name, unread, unwritten};
-use super::{Claim, StoreError, Subject};
+use super::configmap::{KubeStore, UID, metadata, object_name, read_error, write_error};
+use super::{LeaseClaim, RecordOwner, StoreError};
 use crate::core::lock::{LEASE_DURATION, LeaseView};
 
-fn api(store: &KubeStore, subject: &Subject) -> Api<Lease> {
+fn api(store: &KubeStore, subject: &RecordOwner) -> Api<Lease> {
     Api::namespaced(store.write.clone(), &subject.workload.namespace)
 }
 
-pub(super) async fn read(store: &KubeStore, subject: &Subject) -> Result<Option<LeaseView>, StoreError> {
+pub(super) async fn read(store: &KubeStore, subject: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
     let api = Api::<Lease>::namespaced(store.read.clone(), &subject.workload.namespace);
     let lease = api.get_opt(&object_name(&subject.workload)).await;
-    Ok(lease.map_err(|e| unread("cannot read the lease", &e))?.map(view))
+    Ok(lease.map_err(|e| read_error("cannot read the lease", &e))?.map(view))
 }
 
 fn view(lease: Lease) -> LeaseView {
@@ -37,10 +37,10 @@ fn view(lease: Lease) -> LeaseView {
     }
 }
 
-pub(super) async fn hold(
+pub(super) async fn acquire(
     store: &KubeStore,
-    subject: &Subject,
-    claim: Claim<'_>,
+    subject: &RecordOwner,
+    claim: LeaseClaim<'_>,
     holder: &str,
 ) -> Result<String, StoreError> {
     // Informational only; expiry does not depend on this timestamp.
@@ -55,28 +55,28 @@ pub(super) async fn hold(
         ..LeaseSpec::default()
     };
     let written = match claim {
-        Claim::New => {
+        LeaseClaim::New => {
             let lease = Lease { metadata: metadata(subject), spec: Some(taken) };
             let params = PostParams { field_manager: Some(store.field_manager.clone()), ..PostParams::default() };
             api(store, subject).create(&params, &lease).await
         }
-        Claim::Free => take_free(store, subject, &taken).await,
-        Claim::Taken(version) => change(store, subject, version, &json!({"spec": taken})).await,
-        Claim::Renewed(version) => {
+        LeaseClaim::Free => acquire_if_free(store, subject, &taken).await,
+        LeaseClaim::Acquire(version) => merge_patch(store, subject, version, &json!({"spec": taken})).await,
+        LeaseClaim::Renew(version) => {
             let spec = json!({"holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": now});
-            change(store, subject, version, &json!({"spec": spec})).await
+            merge_patch(store, subject, version, &json!({"spec": spec})).await
         }
     };
-    let lease = written.map_err(|error| match (claim, unwritten("cannot acquire the lease", &error)) {
+    let lease = written.map_err(|error| match (claim, write_error("cannot acquire the lease", &error)) {
         // A JSON patch test failed: the lease is held, or belongs to a deleted workload of the same name.
-        (Claim::Free, StoreError::Denied { reason, .. }) => StoreError::Conflict { what: reason },
+        (LeaseClaim::Free, StoreError::Denied { reason, .. }) => StoreError::Conflict { what: reason },
         (_, error) => error,
     })?;
     Ok(lease.metadata.resource_version.unwrap_or_default())
 }
 
 /// Acquires the lease only if it is free and belongs to this workload.
-async fn take_free(store: &KubeStore, subject: &Subject, taken: &LeaseSpec) -> kube::Result<Lease> {
+async fn acquire_if_free(store: &KubeStore, subject: &RecordOwner, taken: &LeaseSpec) -> kube::Result<Lease> {
     let body = json!([
         {"op": "test", "path": format!("/metadata/annotations/{}", UID.replace('/', "~1")), "value": subject.uid},
         {"op": "test", "path": "/spec/holderIdentity", "value": null},
@@ -86,12 +86,12 @@ async fn take_free(store: &KubeStore, subject: &Subject, taken: &LeaseSpec) -> k
 }
 
 /// Clears the holder. The object stays, so the next holder does not need the `create` permission.
-pub(super) async fn release(store: &KubeStore, subject: &Subject, seen: &str) -> Result<(), StoreError> {
+pub(super) async fn release(store: &KubeStore, subject: &RecordOwner, seen: &str) -> Result<(), StoreError> {
     let body = json!({"spec": {"holderIdentity": null, "acquireTime": null}});
-    change(store, subject, seen, &body).await.map(drop).map_err(|e| unwritten("cannot release the lease", &e))
+    merge_patch(store, subject, seen, &body).await.map(drop).map_err(|e| write_error("cannot release the lease", &e))
 }
 
-async fn change(store: &KubeStore, subject: &Subject, version: &str, body: &Value) -> kube::Result<Lease> {
+async fn merge_patch(store: &KubeStore, subject: &RecordOwner, version: &str, body: &Value) -> kube::Result<Lease> {
     let mut body = body.clone();
     let meta = metadata(subject);
     // Adopts a lease left by a deleted workload of the same name.
@@ -100,7 +100,7 @@ async fn change(store: &KubeStore, subject: &Subject, version: &str, body: &Valu
     patch(store, subject, Patch::Merge(body)).await
 }
 
-async fn patch(store: &KubeStore, subject: &Subject, patch: Patch<Value>) -> kube::Result<Lease> {
+async fn patch(store: &KubeStore, subject: &RecordOwner, patch: Patch<Value>) -> kube::Result<Lease> {
     let params = PatchParams { field_manager: Some(store.field_manager.clone()), ..PatchParams::default() };
     api(store, subject).patch(&object_name(&subject.workload), &params, &patch).await
 }

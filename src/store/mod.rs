@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use crate::core::journal::{Append, Folded, Record};
+use crate::core::journal::{Append, CompactedHistory, Record};
 use crate::core::lock::LeaseView;
 use crate::core::workload::{WorkloadRef, WorkloadView};
 
@@ -16,7 +16,7 @@ pub use configmap::KubeStore;
 
 /// A record and its stored version.
 #[derive(Clone, Debug)]
-pub struct Stored {
+pub struct StoredRecord {
     pub record: Record,
     /// The precondition for the next write.
     pub version: Version,
@@ -38,28 +38,28 @@ pub enum Version {
 
 /// The precondition for a lease write. A mismatch is a conflict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Claim<'a> {
+pub enum LeaseClaim<'a> {
     /// The lease does not exist.
     New,
     /// The lease has no holder.
     Free,
     /// Acquires the lease at this version, whether or not it has a holder.
-    Taken(&'a str),
+    Acquire(&'a str),
     /// Renews this process's lease at this version.
-    Renewed(&'a str),
+    Renew(&'a str),
 }
 
 /// A listed record, or the error from decoding it.
-pub type Listed = (Subject, Result<Stored, StoreError>);
+pub type ListedRecord = (RecordOwner, Result<StoredRecord, StoreError>);
 
 /// The workload that a record belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Subject {
+pub struct RecordOwner {
     pub workload: WorkloadRef,
     pub uid: String,
 }
 
-impl Subject {
+impl RecordOwner {
     pub fn of(workload: &WorkloadView) -> Self {
         Self { workload: workload.reference.clone(), uid: workload.uid.clone() }
     }
@@ -78,10 +78,10 @@ pub enum StoreError {
     Denied { operation: String, reason: String },
     /// An admission webhook did not respond. Nothing was written, and a retry may succeed.
     #[error("{operation}: {reason}")]
-    WebhookSilent { operation: String, reason: String },
+    WebhookUnavailable { operation: String, reason: String },
     /// The namespace is terminating.
     #[error("{operation}: {reason}")]
-    NamespaceEnds { operation: String, reason: String },
+    NamespaceTerminating { operation: String, reason: String },
     /// The outcome is unknown. Retryable.
     #[error("{operation}: {reason}")]
     Unknown { operation: String, reason: String },
@@ -94,14 +94,14 @@ pub enum StoreError {
 
 /// The engine's interface to durable state.
 pub trait Store {
-    fn read(&self, subject: &Subject) -> impl Future<Output = Result<Stored, StoreError>> + Send;
+    fn read(&self, subject: &RecordOwner) -> impl Future<Output = Result<StoredRecord, StoreError>> + Send;
 
     /// Reads the record unless it is still at `known`, which avoids decoding a large record that has not changed.
     fn read_changed(
         &self,
-        subject: &Subject,
+        subject: &RecordOwner,
         known: &Version,
-    ) -> impl Future<Output = Result<Option<Stored>, StoreError>> + Send
+    ) -> impl Future<Output = Result<Option<StoredRecord>, StoreError>> + Send
     where
         Self: Sync,
     {
@@ -115,31 +115,31 @@ pub trait Store {
     /// their compacted form.
     fn append(
         &self,
-        subject: &Subject,
+        subject: &RecordOwner,
         version: &Version,
         append: &Append,
-        fold: Option<&Folded>,
+        fold: Option<&CompactedHistory>,
     ) -> impl Future<Output = Result<Version, StoreError>> + Send;
 
-    fn read_lease(&self, subject: &Subject) -> impl Future<Output = Result<Option<LeaseView>, StoreError>> + Send;
+    fn read_lease(&self, subject: &RecordOwner) -> impl Future<Output = Result<Option<LeaseView>, StoreError>> + Send;
 
     /// Probes the storage by reading the lease, which is small and readable by every runner.
-    fn sign_of_life(&self, subject: &Subject) -> impl Future<Output = Result<(), StoreError>> + Send {
+    fn probe(&self, subject: &RecordOwner) -> impl Future<Output = Result<(), StoreError>> + Send {
         let lease = self.read_lease(subject);
         async { lease.await.map(drop) }
     }
 
     /// Acquires or renews the lease. Returns the new version.
-    fn hold_lease(
+    fn acquire_lease(
         &self,
-        subject: &Subject,
-        claim: Claim<'_>,
+        subject: &RecordOwner,
+        claim: LeaseClaim<'_>,
         holder: &str,
     ) -> impl Future<Output = Result<String, StoreError>> + Send;
 
     /// Releases the lease if it is still at `seen`.
-    fn release_lease(&self, subject: &Subject, seen: &str) -> impl Future<Output = Result<(), StoreError>> + Send;
+    fn release_lease(&self, subject: &RecordOwner, seen: &str) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     /// Lists the records in a namespace, or in all if `None`, for `status -A` and `history`.
-    fn list(&self, namespace: Option<&str>) -> impl Future<Output = Result<Vec<Listed>, StoreError>> + Send;
+    fn list(&self, namespace: Option<&str>) -> impl Future<Output = Result<Vec<ListedRecord>, StoreError>> + Send;
 }

@@ -6,13 +6,15 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::encoding::pack;
-use crate::core::journal::{Append, Entry, Folded, Generations, LeftAlone, Record, RunStarted, SCHEMA, TakenPod};
+use crate::core::journal::{
+    Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
+};
 use crate::core::pod::PodUid;
 use crate::core::policy::Policy;
 use crate::core::resources::ContainerResources;
 use crate::core::revision::Revision;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::Ending;
+use crate::core::rollout::outcome::RunOutcome;
 use crate::core::testing;
 
 const PODS: usize = 10_000;
@@ -64,8 +66,8 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         supersedes,
         metrics: None,
         history: Vec::new(),
-        whole_pods: false,
-        program: "0.1.0".into(),
+        has_pod_level_resources: false,
+        version: "0.1.0".into(),
     }))
 }
 
@@ -88,11 +90,11 @@ impl Written {
             let one = |n: usize| {
                 let (uid, name) = pod(n);
                 let restarts = if n.is_multiple_of(10) { BTreeMap::from([("app".into(), 3)]) } else { BTreeMap::new() };
-                TakenPod { uid, name, baseline: n * 7 % BLOCKS, restarts }
+                SelectedPod { uid, name, baseline: n * 7 % BLOCKS, restarts }
             };
             let pods = (taken..wanted).map(one).collect();
             taken = wanted;
-            self.append("taken", vec![Entry::Taken { step, wanted, blocks: blocks(), pods }]);
+            self.append("taken", vec![Entry::PodsSelected { step, wanted, baselines: blocks(), pods }]);
             self.append(
                 "steps",
                 vec![Entry::AtTarget {
@@ -109,20 +111,20 @@ impl Written {
 #[test]
 fn ten_thousand_pods_their_supersession_and_ten_runs_before_fit_into_a_config_map() {
     let mut written = Written { record: Record::default(), sizes: BTreeMap::new() };
-    let mut folded = Folded::default();
+    let mut folded = CompactedHistory::default();
     let cause = Cause::Infeasible { pod: pod(1).1, message: "Node didn't have enough capacity: cpu".into() };
     for run in 1..=10 {
         written.append("before", vec![started(run, None)]);
         written.steps();
         let undone = Cause::Infeasible { pod: pod(2).1, message: format!("no room in run {run}") };
         written.append("before", vec![Entry::Denied { revision: revision(run), cause: undone }]);
-        let ending = Ending::RolledBack { cause: cause.clone() };
+        let ending = RunOutcome::RolledBack { cause: cause.clone() };
         written.append("before", vec![Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() }]);
-        folded = written.record.folded_up(run + 1, Timestamp::UNIX_EPOCH);
-        written.record = Record::fold(folded.clone(), []).unwrap();
+        folded = written.record.compact(run + 1, Timestamp::UNIX_EPOCH);
+        written.record = Record::replay(folded.clone(), []).unwrap();
     }
     assert_eq!((folded.runs.len(), folded.denied.len()), (10, 10));
-    assert_eq!(folded.runs[0].before.len(), BLOCKS);
+    assert_eq!(folded.runs[0].baselines.len(), BLOCKS);
 
     written.sizes = BTreeMap::from([("folded", pack(&folded).len())]);
     written.append("started", vec![started(11, None)]);
@@ -130,21 +132,21 @@ fn ten_thousand_pods_their_supersession_and_ten_runs_before_fit_into_a_config_ma
     let baselines = written.record.active().unwrap().baselines();
     // Three consecutive supersessions must store the earlier run's baseline only once.
     for run in 12..=14 {
-        let kept = written.record.kept();
-        assert_eq!(Record::fold(kept.clone(), []).unwrap(), written.record);
+        let kept = written.record.snapshot();
+        assert_eq!(Record::replay(kept.clone(), []).unwrap(), written.record);
         written.sizes = BTreeMap::from([("folded", pack(&kept).len())]);
         written.append("started", vec![started(run, Some(run - 1))]);
         written.steps();
-        assert_eq!(written.record.active().unwrap().former.len(), run as usize - 11);
+        assert_eq!(written.record.active().unwrap().superseded_targets.len(), run as usize - 11);
         assert_eq!(written.record.active().unwrap().baselines(), baselines);
     }
     let foreign = (0..PODS / 10).map(|n| pod(n).0).collect();
-    written.append("left alone", vec![Entry::LeftAlone { why: LeftAlone::Foreign, pods: foreign }]);
-    written.append("end", vec![Entry::RollbackStarted { cause: cause.clone(), keeps: false }]);
+    written.append("left alone", vec![Entry::PodsExcluded { why: ExclusionReason::Foreign, pods: foreign }]);
+    written.append("end", vec![Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
     let not_restored = (0..PODS / 10).map(|n| pod(n).1).collect();
     written.append(
         "end",
-        vec![Entry::Ended { ending: Ending::RollbackIncomplete { cause }, not_restored, preempted: Vec::new() }],
+        vec![Entry::Ended { ending: RunOutcome::RollbackIncomplete { cause }, not_restored, preempted: Vec::new() }],
     );
 
     let total = written.sizes.values().sum::<usize>();

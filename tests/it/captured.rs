@@ -1,6 +1,6 @@
 //! Classification of pod statuses captured from kubelets 1.37.2 and 1.34.4 during resizes.
 
-use kapr::cluster::seen_pod::{Names, SeenPod};
+use kapr::cluster::seen_pod::{PartialPod, StringInterner};
 use kapr::cluster::translate::pod_view;
 use kapr::core::pod::PodView;
 use kapr::core::resize::{ResizeState, classify};
@@ -8,17 +8,17 @@ use kapr::core::resources::ContainerResources;
 use kapr::source::set;
 use rstest::rstest;
 
-fn story(version: &str, name: &str) -> Vec<PodView> {
+fn captured_statuses(version: &str, name: &str) -> Vec<PodView> {
     let path = format!("{}/tests/fixtures/pods/{version}/{name}.json", env!("CARGO_MANIFEST_DIR"));
-    let pods: Vec<SeenPod> = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
-    pods.iter().map(|pod| pod_view(pod, &Names::default()).unwrap()).collect()
+    let pods: Vec<PartialPod> = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    pods.iter().map(|pod| pod_view(pod, &StringInterner::default()).unwrap()).collect()
 }
 
 fn want(cpu: &str, memory_limit: &str) -> ContainerResources {
     set::parse_all(&[format!("app=requests.cpu={cpu},requests.memory=32Mi,limits.memory={memory_limit}")]).unwrap()
 }
 
-fn word(state: &ResizeState) -> &'static str {
+fn state_name(state: &ResizeState) -> &'static str {
     match state {
         ResizeState::Pending => "Pending",
         ResizeState::InProgress | ResizeState::Unsettled(_) => "InProgress",
@@ -32,7 +32,8 @@ fn word(state: &ResizeState) -> &'static str {
 }
 
 fn read(version: &str, name: &str, want: &ContainerResources) -> String {
-    let states = story(version, name).iter().map(|view| word(&classify(view, want))).collect::<Vec<_>>();
+    let states =
+        captured_statuses(version, name).iter().map(|view| state_name(&classify(view, want))).collect::<Vec<_>>();
     states.join(" ")
 }
 
@@ -45,7 +46,7 @@ fn a_plain_increase(#[values("1.37", "1.34")] version: &str) {
 #[rstest]
 fn with_a_restart(#[values("1.37", "1.34")] version: &str) {
     assert_eq!(read(version, "restarts", &want("70m", "128Mi")), "Foreign Pending InProgress Applied");
-    let last = story(version, "restarts").pop().unwrap();
+    let last = captured_statuses(version, "restarts").pop().unwrap();
     assert_eq!(last.containers["app"].restart_count, 1);
     assert!(last.containers["app"].restarts_on.cpu);
 }
@@ -56,7 +57,7 @@ fn a_memory_limit_below_use_and_back(#[values("1.37", "1.34")] version: &str) {
     assert_eq!(down, "Foreign Pending InProgress Failed Foreign Foreign");
     let back = read(version, "hungry", &want("50m", "128Mi"));
     assert_eq!(back, "Applied Foreign Foreign Foreign Pending Applied");
-    let failed = story(version, "hungry").into_iter().map(|view| classify(&view, &want("50m", "40Mi")));
+    let failed = captured_statuses(version, "hungry").into_iter().map(|view| classify(&view, &want("50m", "40Mi")));
     let words = failed.filter_map(|state| if let ResizeState::Failed(words) = state { Some(words) } else { None });
     for words in words {
         assert!(words.contains("below current usage"), "{words}");

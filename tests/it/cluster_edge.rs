@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::api::rbac::v1::{ClusterRole, RoleBinding};
 use kapr::cluster::connect::{ConnectOptions, Connection, Invocation};
 use kapr::cluster::environment::Environment;
-use kapr::cluster::rights::{Purpose, missing_rights, rights_for, user_name};
+use kapr::cluster::rights::{RbacFeature, missing_permissions, permissions_for, user_name};
 use kapr::cluster::version::{server_version, serves_resize};
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
@@ -55,7 +55,8 @@ async fn wait_missing(kubeconfig: &std::path::Path, namespace: &str, user: &str,
 
 async fn missing(kubeconfig: &std::path::Path, namespace: &str, user: &str) -> Vec<String> {
     let connection = connect(kubeconfig, |options| options.impersonate.user = Some(user.to_owned())).await;
-    let missing = missing_rights(&connection.read, namespace, &rights_for(Purpose::Rollout)).await.unwrap();
+    let missing =
+        missing_permissions(&connection.read, namespace, &permissions_for(RbacFeature::Rollout)).await.unwrap();
     missing.iter().map(ToString::to_string).collect()
 }
 

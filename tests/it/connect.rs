@@ -7,7 +7,7 @@ use futures::TryStreamExt as _;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kapr::cluster::connect::{ConnectError, ConnectOptions, Connection, Impersonation, Invocation};
 use kapr::cluster::environment::Environment;
-use kapr::cluster::explain::{call_error, explain};
+use kapr::cluster::explain::{explain, request_error};
 use kapr::cluster::link::Hooks;
 use kube::Api;
 use kube::api::{ListParams, PostParams};
@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use wiremock::matchers::{header, method, path};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-use crate::tls::Front;
+use crate::tls::TlsTerminator;
 
 fn options(server: &str) -> ConnectOptions {
     ConnectOptions { server: Some(server.to_owned()), ..ConnectOptions::default() }
@@ -52,7 +52,7 @@ async fn requests_carry_identity_and_audit_headers() {
     let server = answering(ResponseTemplate::new(200).set_body_json(pod())).await;
     let invocation =
         Invocation { command: "kubectl kapr rollout".to_owned(), session: "first".to_owned(), hooks: Hooks::default() };
-    let front = Front::before(*server.address()).await;
+    let front = TlsTerminator::start(*server.address()).await;
     let dir = tempfile::tempdir().unwrap();
     let authority = dir.path().join("ca.crt");
     std::fs::write(&authority, front.authority.pem()).unwrap();
@@ -122,7 +122,7 @@ async fn a_403_right_after_a_restart_is_transient() {
     Mock::given(method("GET")).respond_with(ResponseTemplate::new(200).set_body_json(pod())).mount(&server).await;
     let maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
     let error = maps.create(&PostParams::default(), &ConfigMap::default()).await.unwrap_err();
-    assert_eq!(call_error(&error).map(|error| !error.may_have_acted()), Some(true), "{error}");
+    assert_eq!(request_error(&error).map(|error| !error.may_have_applied()), Some(true), "{error}");
     pods(&connection.read).get("web-0").await.unwrap();
 }
 
@@ -150,7 +150,7 @@ async fn an_unresponsive_server_times_out() {
             server.uri()
         );
         assert_eq!(explain(&error), expected);
-        assert!(call_error(&error).unwrap().may_have_acted());
+        assert!(request_error(&error).unwrap().may_have_applied());
     }
 }
 
@@ -182,13 +182,13 @@ async fn a_broken_connection_differs_from_an_unreachable_server() {
         stream.read_exact(&mut [0; 1]).await.unwrap();
     });
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
-    assert!(call_error(&error).unwrap().may_have_acted(), "{}", explain(&error));
+    assert!(request_error(&error).unwrap().may_have_applied(), "{}", explain(&error));
     serving.await.unwrap();
 
     // The listener is now closed.
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
     assert_eq!(explain(&error), format!("cannot reach the API server http://{address}: connection refused"));
-    assert!(!call_error(&error).unwrap().may_have_acted());
+    assert!(!request_error(&error).unwrap().may_have_applied());
 }
 
 #[tokio::test]
@@ -264,7 +264,7 @@ async fn clock_skew_comes_from_the_date_header() {
     assert!((skew - jiff::SignedDuration::from_mins(5)).abs() < jiff::SignedDuration::from_secs(3), "{skew}");
 }
 
-fn kubeconfig(dir: &std::path::Path, front: &Front, user: &serde_json::Value) -> std::path::PathBuf {
+fn kubeconfig(dir: &std::path::Path, front: &TlsTerminator, user: &serde_json::Value) -> std::path::PathBuf {
     config(
         dir,
         &json!({"server": format!("https://{}", front.address), "certificate-authority-data": front.authority.data()}),
@@ -284,7 +284,7 @@ fn config(dir: &std::path::Path, cluster: &serde_json::Value, user: &serde_json:
     file
 }
 
-async fn only_token(token: &str) -> (MockServer, Front) {
+async fn only_token(token: &str) -> (MockServer, TlsTerminator) {
     let server = MockServer::start().await;
     Mock::given(header("authorization", format!("Bearer {token}").as_str()))
         .respond_with(ResponseTemplate::new(200).set_body_json(pod()))
@@ -296,7 +296,7 @@ async fn only_token(token: &str) -> (MockServer, Front) {
         .respond_with(ResponseTemplate::new(401).set_body_json(unauthorized))
         .mount(&server)
         .await;
-    let front = Front::before(*server.address()).await;
+    let front = TlsTerminator::start(*server.address()).await;
     (server, front)
 }
 
@@ -343,7 +343,7 @@ async fn a_refresh_rejects_a_changed_server() {
 }
 
 /// Connects with `script` as the credential plugin.
-async fn by_plugin(dir: &std::path::Path, front: &Front, script: &str) -> Connection {
+async fn by_plugin(dir: &std::path::Path, front: &TlsTerminator, script: &str) -> Connection {
     let user = json!({"exec": {
         "apiVersion": "client.authentication.k8s.io/v1", "command": "sh", "args": ["-c", script],
     }});

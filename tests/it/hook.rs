@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use kapr::core::eviction::conditions::Conditions;
-use kapr::core::eviction::duty::Ending;
+use kapr::core::eviction::duty::HookOutcome;
 use kapr::core::eviction::objects::{EvictionView, Target, TargetPod};
 use kapr::core::pod::PodUid;
-use kapr::hook::{Command, Ended, Endpoint, Hook, Job};
+use kapr::hook::{Command, Endpoint, Hook, HookInput, HookResult};
 use rstest::rstest;
 use tokio::sync::{mpsc, oneshot};
 use wiremock::matchers::{body_partial_json, method};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-fn job() -> Job {
+fn job() -> HookInput {
     let target = Target { name: "web-1".into(), uid: PodUid::new("u-1") };
     let time = "2026-12-01T08:00:00Z".parse().unwrap();
-    Job {
+    HookInput {
         responder: "acme.io/x".into(),
         namespace: "shop".into(),
         pod: TargetPod {
@@ -23,17 +23,17 @@ fn job() -> Job {
             version: "1".into(),
             node: Some("node-a".into()),
             owner_uid: None,
-            keeper: None,
+            controller: None,
             job: None,
-            scratch: Vec::new(),
+            empty_dirs: Vec::new(),
             unschedulable: None,
             labels: [("app", "web"), ("tier", "db")].map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
             ready: true,
-            ended: None,
+            terminated: None,
             deleting_at: None,
             has_finalizers: false,
             responders: Vec::new(),
-            in_group: false,
+            has_scheduling_group: false,
         },
         eviction: EvictionView {
             name: "pod-1-web-1".into(),
@@ -54,27 +54,27 @@ fn job() -> Job {
 }
 
 /// Runs a hook to completion. Local-only output lines are returned in brackets.
-async fn run(hook: &impl Hook) -> (Ended, Vec<String>) {
+async fn run(hook: &impl Hook) -> (HookResult, Vec<String>) {
     let (output, mut lines) = mpsc::unbounded_channel();
     let (_stay, stop) = oneshot::channel();
     let ended = hook.run(&job(), output, stop).await;
     let mut all = Vec::new();
     while let Some(line) = lines.recv().await {
-        all.push(if line.aside { format!("[{}]", line.text) } else { line.text });
+        all.push(if line.local_only { format!("[{}]", line.text) } else { line.text });
     }
     (ended, all)
 }
 
 #[cfg(unix)]
 #[rstest]
-#[case("true", Ending::Done, "")]
-#[case("exit 75", Ending::Later, "temporary failure")]
-#[case("kill -9 $$", Ending::Later, "the command was killed: signal: 9 (SIGKILL)")]
-#[case("echo too big >&2; exit 3", Ending::Declined, "declined with exit status: 3: too big")]
+#[case("true", HookOutcome::Done, "")]
+#[case("exit 75", HookOutcome::Retry, "temporary failure")]
+#[case("kill -9 $$", HookOutcome::Retry, "the command was killed: signal: 9 (SIGKILL)")]
+#[case("echo too big >&2; exit 3", HookOutcome::Declined, "declined with exit status: 3: too big")]
 #[tokio::test]
-async fn exit_codes(#[case] script: &str, #[case] how: Ending, #[case] message: &str) {
+async fn exit_codes(#[case] script: &str, #[case] outcome: HookOutcome, #[case] message: &str) {
     let (ended, _) = run(&Command(script.to_owned())).await;
-    assert_eq!(ended, Ended { how, message: message.to_owned() });
+    assert_eq!(ended, HookResult { outcome, message: message.to_owned() });
 }
 
 #[cfg(unix)]
@@ -108,11 +108,16 @@ async fn stopping_a_command_sends_sigterm(#[case] script: &str) {
 }
 
 #[rstest]
-#[case(200, "half\nwhole", Ending::Done, "")]
-#[case(503, "busy", Ending::Later, "temporary failure (503 Service Unavailable): busy")]
-#[case(409, "too big", Ending::Declined, "declined with 409 Conflict: too big")]
+#[case(200, "half\nwhole", HookOutcome::Done, "")]
+#[case(503, "busy", HookOutcome::Retry, "temporary failure (503 Service Unavailable): busy")]
+#[case(409, "too big", HookOutcome::Declined, "declined with 409 Conflict: too big")]
 #[tokio::test]
-async fn http_status_codes(#[case] status: u16, #[case] body: &str, #[case] how: Ending, #[case] message: &str) {
+async fn http_status_codes(
+    #[case] status: u16,
+    #[case] body: &str,
+    #[case] outcome: HookOutcome,
+    #[case] message: &str,
+) {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let server = MockServer::start().await;
     let pod = serde_json::json!({"pod": {"namespace": "shop", "name": "web-1", "uid": "u-1", "labels": {"app": "web"}},
@@ -120,7 +125,7 @@ async fn http_status_codes(#[case] status: u16, #[case] body: &str, #[case] how:
     let answer = ResponseTemplate::new(status).set_body_string(body);
     Mock::given(method("POST")).and(body_partial_json(pod)).respond_with(answer).mount(&server).await;
     let (ended, lines) = run(&Endpoint::new(&server.uri()).unwrap()).await;
-    assert_eq!(ended, Ended { how, message: message.to_owned() });
+    assert_eq!(ended, HookResult { outcome, message: message.to_owned() });
     assert_eq!(lines.len(), body.lines().count());
 }
 
@@ -128,6 +133,6 @@ async fn http_status_codes(#[case] status: u16, #[case] body: &str, #[case] how:
 async fn connection_errors_are_retried_and_bad_urls_rejected() {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (ended, _) = run(&Endpoint::new("http://127.0.0.1:1/").unwrap()).await;
-    assert_eq!(ended.how, Ending::Later);
+    assert_eq!(ended.outcome, HookOutcome::Retry);
     assert!(Endpoint::new("ftp://example.com").is_err() && Endpoint::new("nonsense").is_err());
 }

@@ -26,7 +26,7 @@ use crate::tls::Authority;
 
 /// A directory with certificates and a credential plugin, plus an HTTP and an HTTPS server. Both echo the scheme,
 /// client certificate, credentials and impersonation headers of each request.
-struct Place {
+struct EchoFixture {
     dir: tempfile::TempDir,
     http: String,
     https: String,
@@ -34,7 +34,7 @@ struct Place {
 
 const CLIENTS: [&str; 2] = ["ann", "bob"];
 
-impl Place {
+impl EchoFixture {
     async fn open() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let put = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
@@ -158,8 +158,8 @@ fn by_kubectl(dir: &Path, files: &[std::path::PathBuf], args: &str) -> Option<Re
 
 /// Expects the same result from kapr and kubectl. `refused: TEXT` expects both to fail, and kapr's error to contain
 /// TEXT.
-async fn both(contents: &[&str], args: &str, expected: &str) {
-    let place = Place::open().await;
+async fn assert_parity(contents: &[&str], args: &str, expected: &str) {
+    let place = EchoFixture::open().await;
     let put = |(i, content): (usize, &&str)| {
         let path = place.dir.path().join(format!("config-{i}"));
         std::fs::write(&path, place.fill(content)).unwrap();
@@ -169,7 +169,7 @@ async fn both(contents: &[&str], args: &str, expected: &str) {
     let args = place.fill(args);
     let agrees = |who: &str, got: &Result<String, String>| match (expected.strip_prefix("refused: "), got) {
         (None, Ok(seen)) => assert_eq!(seen, expected, "{who}"),
-        (Some(words), Err(said)) => assert!(who == "kubectl" || said.contains(words), "{who}: {said}"),
+        (Some(words), Err(output)) => assert!(who == "kubectl" || output.contains(words), "{who}: {output}"),
         _ => panic!("{who}: {got:?} instead of {expected}"),
     };
     let runs_plugin = expected.contains("of-the-plugin");
@@ -340,7 +340,7 @@ async fn credentials_match_kubectl(
         clusters: [{{name: one, cluster: {{{cluster}}}}}, {{name: plain, cluster: {{server: HTTP}}}}],
         users: [{{name: ann, user: {user}}}, {{name: eve, user: {{token: of-eve}}}}]}}"
     );
-    both(&[&config], args, expected).await;
+    assert_parity(&[&config], args, expected).await;
 }
 
 const EMPTY_FIRST: &str = "{apiVersion: v1, kind: Config, preferences: {}, current-context: '', users: [],
@@ -366,5 +366,5 @@ const BROKEN: &str = "{apiVersion: v1, kind: Config, current-context: nowhere,
 #[case::unknown_cluster(&[SECOND], "--cluster three", "refused: cluster \"three\" does not exist; known clusters: one, two")]
 #[tokio::test(flavor = "multi_thread")]
 async fn merging_matches_kubectl(#[case] contents: &[&str], #[case] args: &str, #[case] expected: &str) {
-    both(contents, args, expected).await;
+    assert_parity(contents, args, expected).await;
 }

@@ -75,12 +75,12 @@ proptest! {
     fn files(text in damaged(FILES)) {
         match document::read("file.yaml", &text, "shop") {
             Ok(wanted) => {
-                for one in wanted.wanted {
+                for one in wanted.recommendations {
                     prop_assert!(!one.recommendation.containers().is_empty());
                 }
             }
-            Err(complaint) => {
-                let shown = complaint.to_string();
+            Err(diagnostic) => {
+                let shown = diagnostic.to_string();
                 prop_assert!(!shown.chars().any(|c| c.is_control() && c != '\n'), "{shown}");
             }
         }

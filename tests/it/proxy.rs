@@ -22,12 +22,12 @@ use crate::tls::Authority;
 
 /// The parts of a request that the hook sees.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct ProxiedRequest {
     pub query: String,
     pub authorization: String,
 }
 
-impl Asked {
+impl ProxiedRequest {
     pub fn is_watch(&self) -> bool {
         self.query.split('&').any(|pair| matches!(pair, "watch=true" | "watch=1"))
     }
@@ -35,8 +35,8 @@ impl Asked {
 
 /// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wrong {
-    Nothing,
+pub enum ProxyFault {
+    Pass,
     /// Returns this status without forwarding the request.
     Refused(u16),
     /// Resets the connection without forwarding the request.
@@ -46,17 +46,17 @@ pub enum Wrong {
     /// Forwards the request, then resets the connection.
     ResetAfter,
     /// Returns half of the body as a complete response.
-    Cut,
+    Truncated,
     /// Returns half of the body, then resets the connection.
-    Torn,
-    Late(Duration),
+    ResetMidBody,
+    Delayed(Duration),
     /// Closes a watch after this time.
     WatchClosed(Duration),
     /// Ends a watch with a 410 event after this time.
     WatchExpired(Duration),
 }
 
-type Hook = Arc<dyn Fn(&Asked) -> Wrong + Send + Sync>;
+type Hook = Arc<dyn Fn(&ProxiedRequest) -> ProxyFault + Send + Sync>;
 type ProxyBody = UnsyncBoxBody<Bytes, Reset>;
 
 /// An injected connection reset.
@@ -73,7 +73,7 @@ pub struct Proxy {
 }
 
 #[derive(Clone)]
-struct Way {
+struct Forwarder {
     upstream: String,
     client: reqwest::Client,
     hook: Arc<Mutex<Hook>>,
@@ -81,7 +81,7 @@ struct Way {
 
 impl Proxy {
     /// Proxies to the server in this kubeconfig, on a separate runtime.
-    pub fn before(kubeconfig: &Path) -> Self {
+    pub fn for_kubeconfig(kubeconfig: &Path) -> Self {
         let text = std::fs::read_to_string(kubeconfig).unwrap();
         let config: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
         Self::to(config["clusters"][0]["cluster"]["server"].as_str().unwrap())
@@ -92,9 +92,9 @@ impl Proxy {
         // Another test may already have installed the provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let hook: Arc<Mutex<Hook>> = Arc::new(Mutex::new(Arc::new(|_| Wrong::Nothing)));
+        let hook: Arc<Mutex<Hook>> = Arc::new(Mutex::new(Arc::new(|_| ProxyFault::Pass)));
         let client = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).no_proxy().build().unwrap();
-        let way = Way { upstream: upstream.trim_end_matches('/').to_owned(), client, hook: hook.clone() };
+        let way = Forwarder { upstream: upstream.trim_end_matches('/').to_owned(), client, hook: hook.clone() };
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
@@ -121,7 +121,7 @@ impl Proxy {
     }
 
     /// Sets the hook for subsequent requests.
-    pub fn set(&self, hook: impl Fn(&Asked) -> Wrong + Send + Sync + 'static) {
+    pub fn set(&self, hook: impl Fn(&ProxiedRequest) -> ProxyFault + Send + Sync + 'static) {
         *self.hook.lock().unwrap() = Arc::new(hook);
     }
 
@@ -140,28 +140,28 @@ impl Proxy {
     }
 }
 
-impl Way {
+impl Forwarder {
     async fn answer(&self, request: Request<Incoming>) -> Result<Response<ProxyBody>, Reset> {
         let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let asked = Asked {
+        let asked = ProxiedRequest {
             query: request.uri().query().unwrap_or_default().to_owned(),
             authorization: header(AUTHORIZATION).to_owned(),
         };
         let hook = self.hook.lock().unwrap().clone();
         let wrong = hook(&asked);
         match wrong {
-            Wrong::Refused(code) => return Ok(status(code)),
-            Wrong::ResetBefore => return Err(Reset),
-            Wrong::Late(wait) => tokio::time::sleep(wait).await,
+            ProxyFault::Refused(code) => return Ok(status(code)),
+            ProxyFault::ResetBefore => return Err(Reset),
+            ProxyFault::Delayed(wait) => tokio::time::sleep(wait).await,
             _ => {}
         }
         let answer = self.pass(request).await?;
         match wrong {
-            Wrong::RefusedAfter(code) => Ok(status(code)),
-            Wrong::ResetAfter => Err(Reset),
-            Wrong::Cut | Wrong::Torn => halve(answer, wrong == Wrong::Torn).await,
-            Wrong::WatchClosed(after) => Ok(end(answer, after, b"")),
-            Wrong::WatchExpired(after) => Ok(end(answer, after, EXPIRED)),
+            ProxyFault::RefusedAfter(code) => Ok(status(code)),
+            ProxyFault::ResetAfter => Err(Reset),
+            ProxyFault::Truncated | ProxyFault::ResetMidBody => halve(answer, wrong == ProxyFault::ResetMidBody).await,
+            ProxyFault::WatchClosed(after) => Ok(end(answer, after, b"")),
+            ProxyFault::WatchExpired(after) => Ok(end(answer, after, EXPIRED)),
             _ => Ok(answer),
         }
     }

@@ -67,15 +67,15 @@ impl Authority {
 }
 
 /// A TLS terminator for a plain HTTP server. It runs until the test's runtime ends.
-pub struct Front {
+pub struct TlsTerminator {
     pub address: SocketAddr,
     pub authority: Authority,
     /// The server certificate, as PEM.
     pub certificate: String,
 }
 
-impl Front {
-    pub async fn before(server: SocketAddr) -> Self {
+impl TlsTerminator {
+    pub async fn start(server: SocketAddr) -> Self {
         let authority = Authority::new("front");
         let identity = authority.issue("server", &["127.0.0.1"]);
         let acceptor = authority.acceptor(&identity);

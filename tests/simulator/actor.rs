@@ -11,17 +11,17 @@ use kapr::cluster::version::ServerVersion;
 use kapr::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle};
 use kapr::core::adopt::fit;
 use kapr::core::adopt::request::AdoptRequest;
-use kapr::core::before::{Decided, first_entries};
+use kapr::core::before::{RunSpec, first_entries};
 use kapr::core::control::ControlAction;
 
 use kapr::core::rollout::event::Event;
 use kapr::core::rollout::observation::Command;
 use kapr::core::rollout::outcome::RunResult;
-use kapr::engine::before::{Before, Depth, NoFacts};
-use kapr::engine::evict::Leavers;
-use kapr::engine::{Decide, Door, Failed, Holder, Intention, Operator};
+use kapr::engine::before::{PreflightDepth, PreflightFailure, PreflightRunner};
+use kapr::engine::evict::EvictionTasks;
+use kapr::engine::{DeployGate, FirstEntriesFn, ProcessIdentity, RunError, RunRequest, Runner};
 use kapr::sandbox::Sandbox;
-use kapr::store::{KubeStore, Store as _, Subject};
+use kapr::store::{KubeStore, RecordOwner, Store as _};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tower::ServiceExt as _;
@@ -75,12 +75,12 @@ pub struct Actor {
     connection: Connection,
     cluster: KubeCluster,
     store: KubeStore,
-    holder: Holder,
+    holder: ProcessIdentity,
     pub clock: WallClock,
     pub commands: mpsc::UnboundedSender<Command>,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
-    leavers: Leavers<KubeLifecycle>,
-    door: Door,
+    leavers: EvictionTasks<KubeLifecycle>,
+    door: DeployGate,
     pub waits: CurrentWait,
 }
 
@@ -92,25 +92,25 @@ impl Actor {
         let operator = format!("{name}@test");
         let (cluster, store) = (KubeCluster::new(&connection, &name), KubeStore::new(&connection, &name));
         if scenario.in_fleet {
-            cluster.gather_around(20);
-            cluster.gather(NAMESPACE);
-            store.gather(NAMESPACE);
+            cluster.enable_node_informer(20);
+            cluster.start_informers(NAMESPACE);
+            store.start_informer(NAMESPACE);
         }
         Self {
             cluster,
             store,
-            // `Holder::new` draws a random number, which would make the simulation nondeterministic.
-            holder: Holder { identity: format!("{operator}:1:{number}"), operator: operator.clone() },
+            // `ProcessIdentity::new` draws a random number, which would make the simulation nondeterministic.
+            holder: ProcessIdentity { identity: format!("{operator}:1:{number}"), operator: operator.clone() },
             clock: clock.clone(),
             commands,
             receiver: Mutex::new(Some(receiver)),
-            door: Door::default(),
-            leavers: Leavers {
+            door: DeployGate::default(),
+            leavers: EvictionTasks {
                 lifecycle: KubeLifecycle::new(&connection, &name),
                 clock: Arc::new(clock.clone()),
                 namespace: NAMESPACE.to_owned(),
                 operator,
-                tell: Arc::new(|_, _| {}),
+                on_event: Arc::new(|_, _| {}),
                 tasks: Mutex::default(),
             },
             waits: CurrentWait::default(),
@@ -133,16 +133,17 @@ impl Actor {
     }
 
     /// Runs the command as with `--yes`, and with `--supersede` where it has that flag.
-    pub async fn act(&self, invocation: Invocation, report: Reporter) -> Result<RunResult, Failed<String>> {
-        let engine = |error: ClusterError| Failed::Engine(error.into());
+    pub async fn act(&self, invocation: Invocation, report: Reporter) -> Result<RunResult, RunError<String>> {
+        let engine = |error: ClusterError| RunError::Engine(error.into());
         let workload = self.cluster.workload(&reference(&self.scenario)).await.map_err(engine)?;
-        let Some(workload) = workload else { return Err(Failed::Declined("there is no workload".to_owned())) };
-        let stored = self.store.read(&Subject::of(&workload)).await.map_err(|error| Failed::Engine(error.into()))?;
+        let Some(workload) = workload else { return Err(RunError::Declined("there is no workload".to_owned())) };
+        let stored =
+            self.store.read(&RecordOwner::of(&workload)).await.map_err(|error| RunError::Engine(error.into()))?;
         let mut supersede = stored.record.active().map(|run| run.started.revision.clone());
-        let (mut first, mut known) = (None, None);
-        let decide: Decide<'_, String> = match invocation {
+        let (mut initial_command, mut cached_record) = (None, None);
+        let decide: FirstEntriesFn<'_, String> = match invocation {
             Invocation::Rollout(text) => {
-                known = Some(stored);
+                cached_record = Some(stored);
                 self.preflight_rollout(text).await?
             }
             Invocation::Adopt(flags) => {
@@ -151,17 +152,17 @@ impl Actor {
             }
             Invocation::Control(action) => {
                 let selected = action.select(&stored.record, false);
-                let (_, intent) = selected.map_err(|error| Failed::Declined(format!("{error:?}")))?;
+                let (_, intent) = selected.map_err(|error| RunError::Declined(format!("{error:?}")))?;
                 let by = &self.holder.operator;
-                first = action.command(by);
+                initial_command = action.command(by);
                 Box::new(move |record, _| intent.first_entries(record, by).map_err(|error| format!("{error:?}")))
             }
         };
-        let operator = Operator {
+        let operator = Runner {
             metrics: None,
-            door: &self.door,
-            traffic: None,
-            evicts: Some(&self.leavers),
+            deploy_gate: &self.door,
+            in_flight: None,
+            evictor: Some(&self.leavers),
             cluster: &self.cluster,
             store: &self.store,
             clock: &self.clock,
@@ -170,19 +171,27 @@ impl Actor {
             context: None,
         };
         let commands = self.receiver.lock().unwrap().take().expect("an actor runs one command");
-        let intention =
-            Intention { workload, read_at: None, known, decide, first, commands, deadline: None, supersede };
+        let intention = RunRequest {
+            workload,
+            read_at: None,
+            cached_record,
+            decide,
+            initial_command,
+            commands,
+            deadline: None,
+            supersede,
+        };
         let mut on_event = |at: Timestamp, event: &Event| {
             self.note_wait(at, event);
             report(event);
         };
-        let result = Box::pin(operator.operate(intention, &mut on_event)).await;
+        let result = Box::pin(operator.run(intention, &mut on_event)).await;
         self.leavers.finish().await;
         result
     }
 
-    fn preflight(&self) -> Before<'_> {
-        Before {
+    fn preflight(&self) -> PreflightRunner<'_> {
+        PreflightRunner {
             connection: &self.connection,
             cluster: &self.cluster,
             store: &self.store,
@@ -194,36 +203,32 @@ impl Actor {
         }
     }
 
-    async fn preflight_rollout(&self, text: &str) -> Result<Decide<'_, String>, Failed<String>> {
+    async fn preflight_rollout(&self, text: &str) -> Result<FirstEntriesFn<'_, String>, RunError<String>> {
         let recommendation = values(&self.scenario, text);
-        let decided = Decided { recommendation, policy: self.scenario.policy.clone(), origin: "--set".to_owned() };
-        let facts = self.preflight().ask(&decided, Depth::Run).await.map_err(preflight_failure)?;
-        if let Some(objection) =
-            facts.objections(&decided).into_iter().next().filter(|_| self.scenario.enforces_preflight)
-        {
-            return Err(Failed::Declined(objection.to_string()));
+        let spec = RunSpec { recommendation, policy: self.scenario.policy.clone(), origin: "--set".to_owned() };
+        let facts = self.preflight().check(&spec, PreflightDepth::Run).await.map_err(preflight_failure)?;
+        if let Some(error) = facts.errors(&spec).into_iter().next().filter(|_| self.scenario.enforces_preflight) {
+            return Err(RunError::Declined(error.to_string()));
         }
-        if self.scenario.has_persistence() && !facts.has_work(&decided) {
-            return Err(Failed::Declined("nothing to do".to_owned()));
+        if self.scenario.has_persistence() && !facts.has_work(&spec) {
+            return Err(RunError::Declined("nothing to do".to_owned()));
         }
-        let (start, reference) = (facts.start(&decided, None, "test"), reference(&self.scenario));
-        Ok(Box::new(move |record, _| {
-            first_entries(record, &reference, &start).map_err(|objection| objection.to_string())
-        }))
+        let (start, reference) = (facts.start(&spec, None, "test"), reference(&self.scenario));
+        Ok(Box::new(move |record, _| first_entries(record, &reference, &start).map_err(|error| error.to_string())))
     }
 
-    async fn preflight_adopt(&self, flags: AdoptFlags) -> Result<Decide<'_, String>, Failed<String>> {
+    async fn preflight_adopt(&self, flags: AdoptFlags) -> Result<FirstEntriesFn<'_, String>, RunError<String>> {
         let until = flags.hold.then(|| self.clock.now() + HOLD_TIMEOUT);
         let request = AdoptRequest { until, verify_startup: flags.verify_startup, allow_unhealthy: false };
         let reference = reference(&self.scenario);
-        let adoptable = self.preflight().ask_to_adopt(&reference, request).await.map_err(preflight_failure)?;
-        let validated = adoptable.proven;
+        let adoptable = self.preflight().check_adoption(&reference, request).await.map_err(preflight_failure)?;
+        let validated = adoptable.validated;
         let is_in_template = adoptable.workload.new_pods_have(&validated.target);
         if is_in_template && flags.verify_startup.is_none() {
-            return Err(Failed::Declined("nothing to do".to_owned()));
+            return Err(RunError::Declined("nothing to do".to_owned()));
         }
         Ok(Box::new(move |record, _| {
-            let current = fit::proven(record, &reference).map_err(|objection| objection.to_string())?;
+            let current = fit::adoptable_values(record, &reference).map_err(|error| error.to_string())?;
             if current.run != validated.run {
                 return Err("another run has started".to_owned());
             }
@@ -238,12 +243,14 @@ impl Actor {
     }
 }
 
-fn preflight_failure(error: NoFacts) -> Failed<String> {
+fn preflight_failure(error: PreflightFailure) -> RunError<String> {
     match error {
-        NoFacts::Refused(objection) | NoFacts::Absent(objection) => Failed::Declined(objection.to_string()),
-        NoFacts::Engine(error) => Failed::Engine(error),
-        NoFacts::Failure(failure) => {
-            Failed::Engine(ClusterError::Unknown { operation: failure.operation, reason: failure.reason }.into())
+        PreflightFailure::Refused(objection) | PreflightFailure::NotFound(objection) => {
+            RunError::Declined(objection.to_string())
+        }
+        PreflightFailure::Engine(error) => RunError::Engine(error),
+        PreflightFailure::Failure(failure) => {
+            RunError::Engine(ClusterError::Unknown { operation: failure.operation, reason: failure.reason }.into())
         }
     }
 }

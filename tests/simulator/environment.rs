@@ -47,7 +47,7 @@ pub async fn start_cluster(scenario: &Scenario) -> Sandbox {
 /// Creates the workload and waits for its pods.
 pub async fn deploy(sandbox: &Sandbox, scenario: &Scenario) {
     sandbox.apply_yaml(&objects(scenario)).await.unwrap();
-    let all = |view: &kapr::sandbox::View| view.ready_pods(NAMESPACE, "web") == scenario.replicas;
+    let all = |view: &kapr::sandbox::ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == scenario.replicas;
     // Pods that do not fit stay Pending.
     let _ = sandbox.wait_until(Duration::from_mins(3), all).await;
     if scenario.template_has_values {
@@ -79,7 +79,7 @@ async fn resize_to_initial(sandbox: &Sandbox, scenario: &Scenario) {
         let body = json!({"spec": {"containers": [{"name": "app", "resources": initial_resources()}]}});
         let _ = sandbox.request("PATCH", &path, STRATEGIC_MERGE, body.to_string().into()).await;
     }
-    let back = |view: &kapr::sandbox::View| {
+    let back = |view: &kapr::sandbox::ClusterSnapshot| {
         let pods = view.list("pods", NAMESPACE);
         let is_back = view.ready_pods(NAMESPACE, "web") == scenario.replicas;
         let owned = pods.iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
@@ -117,8 +117,8 @@ fn behaviour(scenario: &Scenario) -> Behaviour {
 fn set_behavior(sandbox: &Sandbox, behavior: Behavior, pod: &str) {
     sandbox.behave(NAMESPACE, pod, move |all| match behavior {
         Behavior::SlowKubelet(seconds) => all.resize_delay = Duration::from_secs(seconds),
-        Behavior::IgnoresResize => all.deaf = true,
-        Behavior::NeverActuates => all.stubborn = true,
+        Behavior::IgnoresResize => all.ignores_updates = true,
+        Behavior::NeverActuates => all.never_actuates = true,
         Behavior::CrashesAfterResize => all.crash_after_resize = Some(Duration::from_secs(1)),
         Behavior::UnreadyAfterResize => all.unready_after_resize = true,
         Behavior::Diverges => all.diverges = true,

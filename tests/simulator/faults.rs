@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kapr::sandbox::{Failure, Fault, Phase, Seen};
+use kapr::sandbox::{Fault, LoggedRequest, Phase, StatusError};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::checker::Checker;
-use crate::dice::Dice;
+use crate::dice::SeededRng;
 use crate::scenario::ApiFault;
 
 struct KillPoint {
@@ -71,7 +71,7 @@ impl FaultInjector {
         self.kill_point.lock().unwrap().take_if(|kill_point| kill_point.is_dead).map(|kill_point| kill_point.name)
     }
 
-    pub fn intercept(&self, phase: Phase, seen: &Seen) -> Fault {
+    pub fn intercept(&self, phase: Phase, seen: &LoggedRequest) -> Fault {
         if seen.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
@@ -102,7 +102,7 @@ impl FaultInjector {
         fault
     }
 
-    fn is_kill_point(&self, phase: Phase, seen: &Seen) -> bool {
+    fn is_kill_point(&self, phase: Phase, seen: &LoggedRequest) -> bool {
         let mut kill_point = self.kill_point.lock().unwrap();
         let Some(kill_point) = kill_point.as_mut().filter(|kill_point| !kill_point.is_dead) else { return false };
 
@@ -117,18 +117,18 @@ impl FaultInjector {
     }
 
     /// Deterministic: the fault depends only on the seed and the request number.
-    fn fault(&self, api_fault: ApiFault, phase: Phase, seen: &Seen) -> Fault {
+    fn fault(&self, api_fault: ApiFault, phase: Phase, seen: &LoggedRequest) -> Fault {
         let before = phase == Phase::Before;
-        let mut dice = Dice(self.seed ^ (seen.number << 8) ^ u64::from(before));
-        dice.roll(2);
+        let mut dice = SeededRng(self.seed ^ (seen.number << 8) ^ u64::from(before));
+        dice.below(2);
         match api_fault {
             ApiFault::Hang => Fault::Hang,
-            ApiFault::Latency if before => Fault::Delay(Duration::from_millis(dice.roll(3000))),
-            ApiFault::DroppedResponses if dice.roll(3) == 0 => Fault::Drop,
-            ApiFault::Errors if before => match dice.roll(6) {
-                0 => Fault::Answer(Failure::new(500, "InternalError", "etcdserver: request timed out")),
-                1 => Fault::Answer(Failure::new(429, "TooManyRequests", "please try again later").retry_after(1)),
-                2 => Fault::Answer(Failure::new(503, "ServiceUnavailable", "apiserver is shutting down")),
+            ApiFault::Latency if before => Fault::Delay(Duration::from_millis(dice.below(3000))),
+            ApiFault::DroppedResponses if dice.below(3) == 0 => Fault::Drop,
+            ApiFault::Errors if before => match dice.below(6) {
+                0 => Fault::Error(StatusError::new(500, "InternalError", "etcdserver: request timed out")),
+                1 => Fault::Error(StatusError::new(429, "TooManyRequests", "please try again later").retry_after(1)),
+                2 => Fault::Error(StatusError::new(503, "ServiceUnavailable", "apiserver is shutting down")),
                 _ => Fault::None,
             },
             ApiFault::Latency | ApiFault::DroppedResponses | ApiFault::Errors => Fault::None,

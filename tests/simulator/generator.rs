@@ -7,7 +7,7 @@ use kapr::core::policy::{OnDeferred, OnInfeasible, Policy};
 use kapr::core::startup::StartupMode;
 use kapr::core::workload::WorkloadKind;
 
-use crate::dice::Dice;
+use crate::dice::SeededRng;
 use crate::scenario::{
     Action, AdoptFlags, ApiFault, Behavior, PodSelector, Scenario, TimedAction, Trigger, UserCommand,
 };
@@ -23,12 +23,12 @@ const CHANGES: [&str; 7] = [
     "app=limits.memory=96Mi",
 ];
 
-fn pick<T: Copy>(dice: &mut Dice, all: &[T]) -> T {
-    all[usize::try_from(dice.roll(all.len() as u64)).unwrap()]
+fn pick<T: Copy>(dice: &mut SeededRng, all: &[T]) -> T {
+    all[usize::try_from(dice.below(all.len() as u64)).unwrap()]
 }
 
-fn number(dice: &mut Dice, from: usize, to: usize) -> usize {
-    from + usize::try_from(dice.roll((to - from + 1) as u64)).unwrap()
+fn number(dice: &mut SeededRng, from: usize, to: usize) -> usize {
+    from + usize::try_from(dice.below((to - from + 1) as u64)).unwrap()
 }
 
 const fn seconds(number: u64) -> Duration {
@@ -37,8 +37,8 @@ const fn seconds(number: u64) -> Duration {
 
 impl Scenario {
     pub fn of(seed: u64) -> Self {
-        let dice = &mut Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
-        dice.roll(2);
+        let dice = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
+        dice.below(2);
         let kinds = [
             WorkloadKind::Deployment,
             WorkloadKind::Deployment,
@@ -49,11 +49,11 @@ impl Scenario {
         let kind = pick(dice, &kinds);
         let nodes = number(dice, 1, 4);
         let replicas = if kind == WorkloadKind::DaemonSet { nodes } else { number(dice, 1, 12) };
-        let has_spare_capacity = dice.roll(2) == 0;
+        let has_spare_capacity = dice.below(2) == 0;
         let needed = 100 * replicas.div_ceil(nodes);
         let node_cpu = if has_spare_capacity { 16_000 } else { needed + number(dice, 0, 6) * 50 };
         let change = pick(dice, &CHANGES);
-        let evicts = kind != WorkloadKind::DaemonSet && dice.roll(6) == 0;
+        let evicts = kind != WorkloadKind::DaemonSet && dice.below(6) == 0;
         let mut scenario = Self {
             seed,
             minor: pick(dice, &[34, 37, 37, 38, 38]),
@@ -61,7 +61,7 @@ impl Scenario {
             replicas,
             nodes,
             node_cpu,
-            high_priority: dice.roll(2) == 0,
+            high_priority: dice.below(2) == 0,
             template_has_values: evicts,
             change,
             policy: policy(dice, evicts),
@@ -73,46 +73,46 @@ impl Scenario {
         // Only preflight can prevent the first preemption.
         scenario.enforces_preflight = scenario.minor == 38 || seed.is_multiple_of(2);
         // One scenario in four has only interruptions, for comparison with an uninterrupted run.
-        let only_interrupted = dice.roll(4) == 0;
+        let only_interrupted = dice.below(4) == 0;
         for _ in 0..number(dice, 0, 5) {
-            let action = if only_interrupted || dice.roll(3) == 0 { interruption(dice) } else { cluster_event(dice) };
+            let action = if only_interrupted || dice.below(3) == 0 { interruption(dice) } else { cluster_event(dice) };
             if only_interrupted && !action.is_interruption() {
                 continue;
             }
-            let at = Some(Duration::from_millis(dice.roll(60_000)));
+            let at = Some(Duration::from_millis(dice.below(60_000)));
             scenario.actions.push(TimedAction { at, after: None, action });
         }
-        if !evicts && dice.roll(2) == 0 {
+        if !evicts && dice.below(2) == 0 {
             scenario.add_persistence(dice);
         }
         scenario.actions.sort_by_key(|timed| (timed.after.is_some(), timed.at));
         scenario
     }
 
-    fn add_initial_conditions(&mut self, dice: &mut Dice) {
+    fn add_initial_conditions(&mut self, dice: &mut SeededRng) {
         let evicts = self.template_has_values;
         let mut add = |action| self.actions.push(TimedAction { at: None, after: None, action });
-        if dice.roll(3) == 0 {
+        if dice.below(3) == 0 {
             add(Action::Budget { max_unavailable: number(dice, 1, 2) });
         }
-        if dice.roll(3) == 0 {
+        if dice.below(3) == 0 {
             add(Action::OtherWorkload { replicas: number(dice, 1, 4), cpu: number(dice, 1, 4) * 50 });
         }
-        if dice.roll(10) == 0 && !evicts {
+        if dice.below(10) == 0 && !evicts {
             add(Action::CpuFloor);
         }
-        let restarts = dice.roll(3) == 0;
+        let restarts = dice.below(3) == 0;
         if restarts {
             add(Action::RestartOnResize(pick(dice, &["cpu", "memory"])));
-            if dice.roll(2) == 0 {
+            if dice.below(2) == 0 {
                 let slow = [Behavior::SlowRestart(3), Behavior::SlowRestart(15), Behavior::SlowKubelet(8)];
                 add(Action::PodBehavior(pick(dice, &slow)));
             }
         }
-        if dice.roll(4) == 0 {
+        if dice.below(4) == 0 {
             add(Action::MemoryUsage(pick(dice, &[90, 100, 110])));
         }
-        if dice.roll(3) == 0 {
+        if dice.below(3) == 0 {
             let behaviors = [
                 Behavior::SlowKubelet(5),
                 Behavior::SlowKubelet(25),
@@ -132,11 +132,11 @@ impl Scenario {
     }
 
     /// Adds `--persist`, `adopt` or `--verify-startup`, with settings that usually get past the steps.
-    fn add_persistence(&mut self, dice: &mut Dice) {
+    fn add_persistence(&mut self, dice: &mut SeededRng) {
         use Persist::{AdmissionOnNextPodTemplateChange as OnNextChange, Adopt, Pods};
         let persist =
             pick(dice, &[Adopt, Adopt, Adopt, Adopt, Persist::None, Persist::None, Persist::None, OnNextChange, Pods]);
-        let adopts_later = if persist == Persist::None { dice.roll(6) > 0 } else { dice.roll(5) == 0 };
+        let adopts_later = if persist == Persist::None { dice.below(6) > 0 } else { dice.below(5) == 0 };
         let mode = pick(dice, &[None, Some(StartupMode::Pod), Some(StartupMode::Replace)]);
         let mode = mode.filter(|mode| *mode == StartupMode::Pod || persist == Adopt || adopts_later);
         if mode == Some(StartupMode::Pod) || self.kind == WorkloadKind::ReplicaSet {
@@ -150,26 +150,26 @@ impl Scenario {
         self.policy.verify_startup = mode.filter(|_| !adopts_later);
         self.policy.steps = pick(dice, &["100%", "1,100%"]).parse().unwrap();
         self.policy.pause = self.policy.pause.min(seconds(5));
-        if dice.roll(4) > 0 {
+        if dice.below(4) > 0 {
             self.node_cpu = 16_000;
             self.actions.retain(|timed| {
                 !matches!(timed.action, Action::PodBehavior(_) | Action::CpuFloor | Action::MemoryUsage(_))
             });
         }
         // Two thirds of the events move into the phases after the steps.
-        self.actions.retain(|timed| timed.at.is_none() || dice.roll(3) == 0);
+        self.actions.retain(|timed| timed.at.is_none() || dice.below(3) == 0);
         let mut add = |action| self.actions.push(TimedAction { at: None, after: None, action });
-        if dice.roll(5) == 0 {
+        if dice.below(5) == 0 {
             add(Action::ImpliedMemoryRequest);
         }
-        let hold = adopts_later && persist == Persist::None && dice.roll(3) == 0;
+        let hold = adopts_later && persist == Persist::None && dice.below(3) == 0;
         if adopts_later {
             add(Action::AdoptAfterRollout(AdoptFlags { verify_startup: mode, hold }));
         }
         if mode.is_some() {
             self.add_startup_conditions(dice);
         }
-        if hold && dice.roll(4) > 0 {
+        if hold && dice.below(4) > 0 {
             let after = Some(Trigger { entry: "adopting", writes: 1 });
             self.actions.push(TimedAction {
                 at: Some(seconds(pick(dice, &[0, 3]))),
@@ -185,8 +185,8 @@ impl Scenario {
         self.add_triggered_events(dice, &entries);
     }
 
-    fn add_startup_conditions(&mut self, dice: &mut Dice) {
-        let action = match dice.roll(8) {
+    fn add_startup_conditions(&mut self, dice: &mut SeededRng) {
+        let action = match dice.below(8) {
             0..=2 => {
                 self.change = "app=limits.memory=96Mi";
                 self.actions.retain(|timed| timed.action != Action::ImpliedMemoryRequest);
@@ -199,14 +199,14 @@ impl Scenario {
         self.actions.push(TimedAction { at: None, after: None, action });
     }
 
-    fn add_triggered_events(&mut self, dice: &mut Dice, entries: &[&'static str]) {
+    fn add_triggered_events(&mut self, dice: &mut SeededRng, entries: &[&'static str]) {
         for _ in 0..number(dice, 0, 3) {
             let entry = pick(dice, entries);
-            let action = match dice.roll(6) {
+            let action = match dice.below(6) {
                 0 if entry == "ended" => {
                     Action::RunCommand(pick(dice, &[UserCommand::RollBack, UserCommand::Supersede]))
                 }
-                0 => Action::KillAtWrite { write: number(dice, 1, 3), after: dice.roll(2) == 0 },
+                0 => Action::KillAtWrite { write: number(dice, 1, 3), after: dice.below(2) == 0 },
                 1..=3 => interruption(dice),
                 _ => cluster_event(dice),
             };
@@ -217,7 +217,7 @@ impl Scenario {
     }
 }
 
-fn policy(dice: &mut Dice, evicts: bool) -> Policy {
+fn policy(dice: &mut SeededRng, evicts: bool) -> Policy {
     let steps =
         pick(dice, &["1,100%", "1,50%,100%", "10%,25%,100%", "100%", "2,4,100%", "1,50%", "3", "25%,50%,75%,100%"]);
     Policy {
@@ -228,22 +228,22 @@ fn policy(dice: &mut Dice, evicts: bool) -> Policy {
         max_unavailable: pick(dice, &[1, 1, 2, 6]),
         resize_timeout: seconds(pick(dice, &[20, 40, 60])),
         deferred_timeout: seconds(pick(dice, &[15, 30, 60])),
-        on_deferred: match dice.roll(3) {
+        on_deferred: match dice.below(3) {
             0 => OnDeferred::Fail,
             1 if evicts => OnDeferred::Evict,
             _ => OnDeferred::Skip,
         },
-        on_infeasible: if evicts && dice.roll(2) == 0 { OnInfeasible::Evict } else { OnInfeasible::Fail },
+        on_infeasible: if evicts && dice.below(2) == 0 { OnInfeasible::Evict } else { OnInfeasible::Fail },
         ..Policy::default()
     }
 }
 
-fn selector(dice: &mut Dice) -> PodSelector {
-    PodSelector { resized: dice.roll(2) == 0, index: number(dice, 0, 11) }
+fn selector(dice: &mut SeededRng) -> PodSelector {
+    PodSelector { resized: dice.below(2) == 0, index: number(dice, 0, 11) }
 }
 
-fn cluster_event(dice: &mut Dice) -> Action {
-    match dice.roll(12) {
+fn cluster_event(dice: &mut SeededRng) -> Action {
+    match dice.below(12) {
         0 | 1 => Action::DeletePod(selector(dice)),
         2 => Action::EvictPod(selector(dice)),
         3 => Action::OomKill(selector(dice)),
@@ -259,10 +259,10 @@ fn cluster_event(dice: &mut Dice) -> Action {
     }
 }
 
-fn interruption(dice: &mut Dice) -> Action {
-    match dice.roll(9) {
+fn interruption(dice: &mut SeededRng) -> Action {
+    match dice.below(9) {
         0 => Action::ClockJump(pick(dice, &[-300, -20, 20, 300, 3600])),
-        1 | 2 => Action::KillAtWrite { write: number(dice, 1, 5), after: dice.roll(2) == 0 },
+        1 | 2 => Action::KillAtWrite { write: number(dice, 1, 5), after: dice.below(2) == 0 },
         3 => Action::Suspend(pick(dice, &[3, 10, 50, 120])),
         4 => Action::Signal,
         5 => Action::RunCommand(UserCommand::Resume),

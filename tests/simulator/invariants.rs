@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use kapr::core::rollout::event::PodState;
-use kapr::core::rollout::outcome::{Conclusion, Ending, PodResult, RunResult};
+use kapr::core::rollout::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
 use kapr::core::share::Share;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -145,7 +145,7 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
         }
     }
     match ending {
-        Ending::RolledBack { .. } | Ending::RollbackIncomplete { .. } => {
+        RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. } => {
             for (uid, pod) in &undisturbed {
                 // A template that could not be restored keeps creating pods with the new values. That is reported separately.
                 let is_from_template = !run.intents.contains(uid) && checker.workload.template != run.template_before;
@@ -157,7 +157,7 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
                 }
             }
         }
-        Ending::ValidatedWithoutPersistence | Ending::ValidatedAwaitingPersistence | Ending::Persisted => {
+        RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence | RunOutcome::Persisted => {
             let gone =
                 |pod: &&Pod| pod.owned && !pod.live && pod.changed.elapsed() <= OBSERVATION_LAG + scenario.blackout();
             let gone = checker.pods.values().filter(gone).count();
@@ -166,7 +166,7 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
                 check_validated(&run, &undisturbed, unrequired, result).map(|message| (Invariant::Validated, message)),
             );
         }
-        Ending::Aborted { .. } | Ending::Superseded { .. } => {}
+        RunOutcome::Aborted { .. } | RunOutcome::Superseded { .. } => {}
     }
     for (invariant, message) in violations {
         checker.violate(invariant, message);

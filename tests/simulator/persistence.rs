@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kapr::core::rollout::outcome::{Conclusion, Ending, RunResult, Stop};
+use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -162,7 +162,7 @@ impl Checker {
         let is_excused = match &result.conclusion {
             Conclusion::Ended(_) => false,
             // Another process is responsible now.
-            Conclusion::Stopped(Stop::LostLock { .. } | Stop::SupersedeWished { .. }) => true,
+            Conclusion::Stopped(StopReason::LostLease { .. } | StopReason::SupersedeRequested { .. }) => true,
             Conclusion::Stopped(_) => api_is_faulty,
         };
         if self.workload.held_since.is_some() && !is_excused {
@@ -171,7 +171,7 @@ impl Checker {
         let (Conclusion::Ended(ending), Some(run)) = (&result.conclusion, self.run.clone()) else { return };
         self.check_no_trial_pod();
         let template = self.workload.template.clone();
-        if *ending == Ending::Persisted {
+        if *ending == RunOutcome::Persisted {
             if !contains(&template, &run.target) {
                 self.violate(Invariant::NewPodValues, format!("Persisted, but the template has {template}"));
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kapr::core::persist::Persist;
 
-use kapr::sandbox::{Sandbox, View};
+use kapr::sandbox::{ClusterSnapshot, Sandbox};
 use serde_json::{Value, json};
 
 use crate::checker::Checker;
@@ -78,7 +78,7 @@ impl Probe<'_> {
         let known = self.checker().pods.keys().cloned().collect::<Vec<_>>();
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}");
         self.sandbox.request("DELETE", &path, "application/json", "".into()).await.unwrap();
-        let find = |view: &View| {
+        let find = |view: &ClusterSnapshot| {
             let is_new = |pod: &&Value| {
                 pod["metadata"]["labels"]["app"] == "web"
                     && !is_trial_pod(pod)

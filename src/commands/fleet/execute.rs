@@ -12,16 +12,19 @@ use tokio::time::Instant;
 use super::Options;
 use super::survey::{Surveyed, failed, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
-use crate::commands::conduct::{Stage, Task, conduct_on, exit_of};
+use crate::commands::conduct::{RunEnvironment, RunTask, execute_run_in, exit_of};
 use crate::commands::pipeline::{Operation, Preflight, Prepared, Target};
 use crate::commands::screen::Screen;
 use crate::commands::signals;
 use crate::core::exit::Exit;
-use crate::core::fleet::{Asks, Event, Fleet, Item, Member, Outcome, Place, Total, Waves, promotion};
+use crate::core::fleet::{
+    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, ScheduleSlot, Waves,
+    WorkloadOutcome, promotion,
+};
 use crate::core::rollout::event::{Event as RunEvent, Level};
-use crate::engine::Door;
+use crate::engine::DeployGate;
 use crate::error::{CommandError, CommandResult};
-use crate::render::text::{clean, plural};
+use crate::render::text::{plural, sanitize};
 use crate::render::{Reporter, fleet};
 
 /// The number of the signal that stops all runs.
@@ -30,12 +33,12 @@ type StopSignal = watch::Receiver<Option<i32>>;
 /// Forwards the events of one run to the fleet's view.
 struct MemberReporter {
     member: usize,
-    screen: Screen<Event>,
+    screen: Screen<FleetEvent>,
 }
 
 impl Reporter for MemberReporter {
     fn event(&mut self, at: Timestamp, event: &RunEvent) {
-        self.screen.event(at, &Event::Of { member: self.member, event: event.clone() });
+        self.screen.event(at, &FleetEvent::Run { member: self.member, event: event.clone() });
     }
 
     fn finish(&mut self) -> io::Result<()> {
@@ -53,9 +56,10 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
     let waves = options.waves.map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
     let clusters = contexts.iter().collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>();
     let cluster = |context| clusters.iter().position(|known| **known == context).unwrap_or_default();
-    let places = waves.iter().zip(&contexts).map(|(wave, context)| Place { wave: *wave, cluster: cluster(*context) });
-    let mut fleet = Fleet::new(places, begun.parallel, begun.max_failed.of(all.len()));
-    screen.tell(&Event::Begun(begun));
+    let places =
+        waves.iter().zip(&contexts).map(|(wave, context)| ScheduleSlot { wave: *wave, cluster: cluster(*context) });
+    let mut fleet = FleetScheduler::new(places, begun.parallel, begun.max_failed.of(all.len()));
+    screen.report_now(&FleetEvent::Started(begun));
     let mut outcomes = all.iter().map(|one| one.outcome.clone()).collect::<Vec<_>>();
     for member in 0..all.len() {
         if outcomes[member].is_none() {
@@ -65,31 +69,31 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
     for (member, outcome) in outcomes.iter().enumerate() {
         if let Some(outcome) = outcome {
             fleet.ended(member, exit_of(outcome.exit_code));
-            screen.tell(&Event::Ended { member, outcome: outcome.clone() });
+            screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         }
     }
     if !is_dry {
         screen.during(schedule(&all, &waves, &mut fleet, &screen, &mut outcomes)).await;
     }
-    let not_run = |member: &Member| {
-        let (exit, word) = if is_dry { (Exit::ChangesPending, "planned") } else { (Exit::RefusedBefore, "not tried") };
-        Outcome::new(exit, word, member.doubt().filter(|_| is_dry).unwrap_or_default())
+    let not_run = |member: &FleetMember| {
+        let (exit, word) = if is_dry { (Exit::ChangesPending, "planned") } else { (Exit::Refused, "not tried") };
+        WorkloadOutcome::new(exit, word, member.main_warning().filter(|_| is_dry).unwrap_or_default())
     };
     let items = all.into_iter().zip(outcomes);
     let items = items.map(|(one, outcome)| {
         let outcome = outcome.unwrap_or_else(|| not_run(&one.member));
         let counts = is_dry || outcome.exit_code == 0;
-        let asks = if counts { one.member.asks } else { Asks::default() };
-        Item { member: Member { asks, ..one.member }, outcome }
+        let requests_delta = if counts { one.member.requests_delta } else { RequestsDelta::default() };
+        FleetItem { member: FleetMember { requests_delta, ..one.member }, outcome }
     });
     let items = items.collect::<Vec<_>>();
-    let asks = items.iter().fold(Asks::default(), |sum, item| sum.and(item.member.asks));
+    let requests_delta = items.iter().fold(RequestsDelta::default(), |sum, item| sum.plus(item.member.requests_delta));
     let exit = match fleet.exit() {
         _ if is_dry => Exit::Done,
-        Exit::Done if options.is_partial => Exit::DoneExcept,
+        Exit::Done if options.is_partial => Exit::PartiallyDone,
         exit => exit,
     };
-    screen.tell(&Event::Total(Total { exit_code: exit.code(), began, items, asks }));
+    screen.report_now(&FleetEvent::Total(FleetTotals { exit_code: exit.code(), began, items, requests_delta }));
     screen.finish()?;
     Ok(exit)
 }
@@ -98,9 +102,9 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
 async fn schedule(
     all: &[Surveyed<'_>],
     waves: &[usize],
-    fleet: &mut Fleet,
-    screen: &Screen<Event>,
-    outcomes: &mut [Option<Outcome>],
+    fleet: &mut FleetScheduler,
+    screen: &Screen<FleetEvent>,
+    outcomes: &mut [Option<WorkloadOutcome>],
 ) {
     let (stop, stopped) = watch::channel(None);
     let notice = "stopping after the requests in flight; a second signal stops at once";
@@ -108,19 +112,24 @@ async fn schedule(
     let send = move |signal| {
         let _ = stop.send(Some(signal));
     };
-    let signals = tokio::spawn(signals::forward(screen.clone(), Event::Notice(notice.to_owned()), send, exit_message));
+    let signals =
+        tokio::spawn(signals::forward(screen.clone(), FleetEvent::Notice(notice.to_owned()), send, exit_message));
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let last_wave = waves.iter().max().copied().unwrap_or_default();
     loop {
         if let Some(signal) = *stopped.borrow() {
             fleet.stop(if signal == 2 { Exit::Interrupted } else { Exit::Terminated });
         }
-        while let Some(member) = fleet.begin() {
+        while let Some(member) = fleet.start_next() {
             let wave = waves[member];
             if last_wave > 0 && current_wave.replace(wave) != Some(wave) {
                 let size = waves.iter().filter(|other| **other == wave).count();
                 let size = plural(size, "workload");
-                screen.tell(&Event::Notice(format!("wave {} of {} begins: {size}", wave + 1, last_wave + 1)));
+                screen.report_now(&FleetEvent::Notice(format!(
+                    "wave {} of {} begins: {size}",
+                    wave + 1,
+                    last_wave + 1
+                )));
             }
             let (reporter, stopped) = (MemberReporter { member, screen: screen.clone() }, stopped.clone());
             let blocker = promotion_blocker(member, all, waves, outcomes);
@@ -134,10 +143,10 @@ async fn schedule(
         }
         let Some((member, outcome)) = running.next().await else { break };
         fleet.ended(member, exit_of(outcome.exit_code));
-        screen.tell(&Event::Ended { member, outcome: outcome.clone() });
+        screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         outcomes[member] = Some(outcome);
-        if fleet.is_spent() && !std::mem::replace(&mut is_budget_reported, true) {
-            screen.tell(&Event::Spent);
+        if fleet.is_budget_exceeded() && !std::mem::replace(&mut is_budget_reported, true) {
+            screen.report_now(&FleetEvent::BudgetExceeded);
         }
     }
     signals.abort();
@@ -147,8 +156,8 @@ fn promotion_blocker(
     member: usize,
     all: &[Surveyed<'_>],
     waves: &[usize],
-    outcomes: &[Option<Outcome>],
-) -> Option<Outcome> {
+    outcomes: &[Option<WorkloadOutcome>],
+) -> Option<WorkloadOutcome> {
     let Operation::Rollout(args, later) = &all[member].target.operation else { return None };
     let Some(Waves::Contexts(_)) = args.fleet.waves else { return None };
     (0..all.len()).filter(|other| waves[*other] < waves[member]).find_map(|other| {
@@ -162,12 +171,12 @@ fn promotion_blocker(
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Runs preflight only now, because the survey may be hours old.
-async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSignal) -> CommandResult<Outcome> {
+async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSignal) -> CommandResult<WorkloadOutcome> {
     let (session, deadline) = (target.session, Instant::now() + OUTAGE_TIMEOUT);
     let screen = Screen::new(Box::new(reporter), session.clock);
     let warn = |warnings: &[String]| {
         for warning in warnings {
-            screen.tell(&RunEvent::Notice { level: Level::Warning, message: clean(warning).into_owned() });
+            screen.report_now(&RunEvent::Notice { level: Level::Warning, message: sanitize(warning).into_owned() });
         }
     };
     let Prepared { task, warnings, .. } = loop {
@@ -181,17 +190,17 @@ async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSig
                 tokio::time::sleep(Duration::from_secs(2)).await;
             }
             Err(CommandError { exit: Exit::Unexpected, .. }) => {
-                return Ok(Outcome::new(Exit::RefusedBefore, "not tried", "the cluster does not answer"));
+                return Ok(WorkloadOutcome::new(Exit::Refused, "not tried", "the cluster does not answer"));
             }
             Err(error) => return Err(error),
         }
     };
     warn(&warnings);
     // The fleet's prompt names no lease holder, so only --supersede takes over.
-    let agreed = target.consent().given(true, None);
-    let door = Door::default();
-    let stage = Stage { screen, door: &door, traffic: Some(&session.traffic), stop: Some(stop) };
-    let result = Box::pin(conduct_on(session, Task { agreed, ..task }, stage)).await;
-    session.traffic.note(target.workload(), BTreeMap::new());
-    Ok(Outcome::of(&result?))
+    let confirmation = target.consent().resolve(true, None);
+    let gate = DeployGate::default();
+    let stage = RunEnvironment { screen, deploy_gate: &gate, in_flight: Some(&session.in_flight), stop: Some(stop) };
+    let result = Box::pin(execute_run_in(session, RunTask { confirmation, ..task }, stage)).await;
+    session.in_flight.set(target.workload(), BTreeMap::new());
+    Ok(WorkloadOutcome::of(&result?))
 }

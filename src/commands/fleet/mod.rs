@@ -16,10 +16,10 @@ use super::control::ControlRequest;
 use super::pipeline::{Clusters, Operation, Target};
 use super::plan::PlanSummary;
 use super::rollout::{DryRun, RolloutArgs};
-use crate::core::before::Decided;
+use crate::core::before::RunSpec;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
-use crate::core::fleet::{Asks, Begun, MaxFailed, Member, Parallel, Waves};
+use crate::core::fleet::{FleetMember, FleetStarted, MaxFailed, Parallel, RequestsDelta, Waves};
 use crate::error::CommandResult;
 use crate::render::evidence::fleet_warnings;
 use crate::render::fleet;
@@ -52,14 +52,14 @@ pub struct ContextsArg {
 }
 
 impl ContextsArg {
-    pub const fn is_asked(&self) -> bool {
+    pub const fn is_set(&self) -> bool {
         !self.contexts.is_empty()
     }
 }
 
 impl FleetArgs {
-    pub const fn is_asked(&self) -> bool {
-        self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.clusters.is_asked()
+    pub const fn is_set(&self) -> bool {
+        self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.clusters.is_set()
     }
 
     /// The contexts to connect to; `None` is the current context.
@@ -121,8 +121,8 @@ impl<'a> Options<'a> {
     }
 
     /// The first event of the fleet.
-    fn started(self, all: &[Surveyed<'_>]) -> Begun {
-        Begun {
+    fn started(self, all: &[Surveyed<'_>]) -> FleetStarted {
+        FleetStarted {
             members: all.iter().map(|one| one.member.clone()).collect(),
             parallel: self.parallel.of(all.iter().filter(|one| one.is_pending()).count()),
             max_failed: self.max_failed,
@@ -153,7 +153,7 @@ pub async fn plan(targets: Vec<Target<'_>>, clusters: &Clusters, options: Option
 }
 
 /// The recommendations that change something, in execution order, and a warning for each refused one.
-pub async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<Decided>, Vec<String>) {
+pub async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
     let mut all = survey(targets, clusters).await;
     sort_for_execution(&mut all);
     let warnings = all.iter().filter_map(|one| {
@@ -174,7 +174,7 @@ fn sort_for_execution(all: &mut [Surveyed<'_>]) {
 
 fn prompt(all: &[Surveyed<'_>], options: Options<'_>) -> String {
     let pending = all.iter().filter(|one| one.is_pending()).map(|one| &one.member).collect::<Vec<_>>();
-    let distinct = |of: fn(&Member) -> Option<&str>| {
+    let distinct = |of: fn(&FleetMember) -> Option<&str>| {
         let names = pending.iter().filter_map(|member| of(member)).collect::<BTreeSet<_>>();
         names.into_iter().collect::<Vec<_>>().join(", ")
     };
@@ -192,7 +192,9 @@ fn prompt(all: &[Surveyed<'_>], options: Options<'_>) -> String {
         plural(pending.len(), "workload"),
         distinct(|member| Some(&member.workload.namespace)),
         distinct(|member| member.context.as_deref()),
-        fleet::more_or_less(pending.iter().fold(Asks::default(), |sum, member| sum.and(member.asks))),
+        fleet::requests_delta_text(
+            pending.iter().fold(RequestsDelta::default(), |sum, member| sum.plus(member.requests_delta))
+        ),
         options.parallel.of(pending.len()),
     );
     for warning in fleet_warnings(pending.iter().copied()) {

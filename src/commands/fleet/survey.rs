@@ -7,12 +7,12 @@ use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::rollout::RolloutArgs;
 use crate::commands::session::Session;
 use crate::commands::{plan, progress};
-use crate::core::admission::Admission;
-use crate::core::before::Decided;
+use crate::core::admission::StartDecision;
+use crate::core::before::RunSpec;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
-use crate::core::fleet::{Asks, Member, Outcome};
-use crate::engine::before::NoFacts;
+use crate::core::fleet::{FleetMember, RequestsDelta, WorkloadOutcome};
+use crate::engine::before::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::{control, plan_view};
 
@@ -21,9 +21,9 @@ const CONCURRENCY: usize = 16;
 
 pub(super) struct Surveyed<'a> {
     pub target: Target<'a>,
-    pub member: Member,
+    pub member: FleetMember,
     /// Set if there is nothing to do, or the workload cannot start.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<WorkloadOutcome>,
 }
 
 impl Surveyed<'_> {
@@ -38,19 +38,19 @@ impl Surveyed<'_> {
 
 enum Status {
     Pending,
-    Settled(Outcome),
+    Settled(WorkloadOutcome),
     NotFound(CommandError),
 }
 
 /// Surveys the targets in their order. With several clusters, a workload may be missing from some of them.
 pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) -> Vec<Surveyed<'a>> {
     for session in &clusters.sessions {
-        session.gather(targets.iter().filter(|one| std::ptr::eq(one.session, session)).map(Target::workload));
+        session.start_informers(targets.iter().filter(|one| std::ptr::eq(one.session, session)).map(Target::workload));
     }
     let total = targets.len();
     let inspect = |target: Target<'a>| async move {
         let session = target.session;
-        let mut member = Member::new(target.workload().clone(), session.connection.context.clone());
+        let mut member = FleetMember::new(target.workload().clone(), session.connection.context.clone());
         let status = match &target.operation {
             Operation::Rollout(args, spec) => rollout_status(session, args, spec, &mut member).await,
             Operation::Control(request, _) => control_status(session, *request, &mut member).await,
@@ -61,7 +61,7 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
             Ok(Status::NotFound(_)) if clusters.sessions.len() > 1 => return None,
             // A workload that could not be read does not count against the failure budget.
             Err(CommandError { exit: Exit::Unexpected, error, .. }) => {
-                Some(Outcome::new(Exit::RefusedBefore, "not tried", format!("{error:#}")))
+                Some(WorkloadOutcome::new(Exit::Refused, "not tried", format!("{error:#}")))
             }
             Ok(Status::NotFound(error)) | Err(error) => Some(failed(&error)),
         };
@@ -75,30 +75,34 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
 async fn rollout_status(
     session: &Session,
     args: &RolloutArgs,
-    spec: &Decided,
-    member: &mut Member,
+    spec: &RunSpec,
+    member: &mut FleetMember,
 ) -> CommandResult<Status> {
     let facts = match plan::inspect(session, args, spec).await {
-        Err(NoFacts::Absent(reason)) => return Ok(Status::NotFound(reason.into())),
+        Err(PreflightFailure::NotFound(reason)) => return Ok(Status::NotFound(reason.into())),
         facts => facts?,
     };
     let changes = plan_view::changes(spec.recommendation.containers(), &facts.plan);
-    *member = Member::planned(&facts, spec, changes, member.context.take());
-    if !session.is_read_only && matches!(facts.admission(spec), Admission::Continue(_)) {
+    *member = FleetMember::planned(&facts, spec, changes, member.context.take());
+    if !session.is_read_only && matches!(facts.start_decision(spec), StartDecision::Resume(_)) {
         // Any prompt about recorded credentials must come before the live view.
         args.guard(session, spec, &|_| {}).metrics(&facts.analysis(spec), &member.workload)?;
     }
-    match facts.objections(spec).into_iter().next() {
+    match facts.errors(spec).into_iter().next() {
         Some(first) => Err(first.into()),
         None if facts.has_work(spec) => Ok(Status::Pending),
         None => Ok(Status::Settled(unchanged())),
     }
 }
 
-async fn control_status(session: &Session, request: ControlRequest<'_>, member: &mut Member) -> CommandResult<Status> {
+async fn control_status(
+    session: &Session,
+    request: ControlRequest<'_>,
+    member: &mut FleetMember,
+) -> CommandResult<Status> {
     require_permissions(session, &member.workload).await?;
     let Some(workload) = session.find(&member.workload).await? else {
-        return Ok(Status::NotFound(session.before().absent(&member.workload).await.into()));
+        return Ok(Status::NotFound(session.preflight().not_found_error(&member.workload).await.into()));
     };
     // Preflight prints the warnings when the workload starts.
     let run = match request.select(session, &workload, &|_| {}).await? {
@@ -107,29 +111,29 @@ async fn control_status(session: &Session, request: ControlRequest<'_>, member: 
     };
     member.pods = request.action.affected_pods(&run);
     member.changes = control::resource_changes(request.action, &run);
-    member.asks = match request.action {
-        ControlAction::RollBack => Asks::back(&run),
-        ControlAction::Resume => Asks::resumed(&run),
-        ControlAction::Abort => Asks::default(),
+    member.requests_delta = match request.action {
+        ControlAction::RollBack => RequestsDelta::for_rollback(&run),
+        ControlAction::Resume => RequestsDelta::resumed(&run),
+        ControlAction::Abort => RequestsDelta::default(),
     };
     Ok(Status::Pending)
 }
 
-pub(super) fn unchanged() -> Outcome {
-    Outcome::new(Exit::Done, "unchanged", "")
+pub(super) fn unchanged() -> WorkloadOutcome {
+    WorkloadOutcome::new(Exit::Done, "unchanged", "")
 }
 
-pub(super) fn nothing_to_do(reason: &CommandError) -> Outcome {
-    Outcome::new(Exit::Done, "nothing to do", reason.error.to_string())
+pub(super) fn nothing_to_do(reason: &CommandError) -> WorkloadOutcome {
+    WorkloadOutcome::new(Exit::Done, "nothing to do", reason.error.to_string())
 }
 
-pub(super) fn failed(error: &CommandError) -> Outcome {
+pub(super) fn failed(error: &CommandError) -> WorkloadOutcome {
     let status = match error.exit {
-        Exit::RefusedBefore => "refused",
-        Exit::HeldByAnother => "busy",
+        Exit::Refused => "refused",
+        Exit::LeaseHeld => "busy",
         Exit::Interrupted | Exit::Terminated => "interrupted",
         Exit::TimedOut => "out of time",
         _ => "failed",
     };
-    Outcome::new(error.exit, status, format!("{:#}", error.error))
+    WorkloadOutcome::new(error.exit, status, format!("{:#}", error.error))
 }

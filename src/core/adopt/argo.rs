@@ -8,9 +8,12 @@
 use serde_json::{Value, json};
 
 use super::canonical::{canonical, difference};
-use super::next::{Awaited, LET_GO, Next, Write, bring, forget, free, guarded, let_roll};
-use super::scene::{ReplicaSet, Scene, without_blocks};
-use super::{Adoption, Template};
+use super::next::{
+    AdoptionStep, AdoptionWait, AdoptionWrite, RELEASED_EARLY, copy_resources, delete_replica_set, finish,
+    release_for_rollout, with_resource_version,
+};
+use super::scene::{ReplicaSet, WorkloadSnapshot, without_resources};
+use super::{Adoption, TemplateResources};
 
 /// The label that the controller puts on ReplicaSets and their pods.
 pub const HASH: &str = "rollouts-pod-template-hash";
@@ -25,23 +28,25 @@ const EPHEMERAL_METADATA: &str = "rollout.argoproj.io/ephemeral-metadata";
 const PASSIVE_STEPS: [&str; 3] = ["setWeight", "pause", "setCanaryScale"];
 
 /// Whether the stable ReplicaSet is the current one, and no other has pods.
-pub(super) fn is_whole(seen: &Scene) -> bool {
+pub(super) fn is_fully_promoted(seen: &WorkloadSnapshot) -> bool {
     let status = &seen.workload["status"];
-    status["stableRS"].is_string() && status["stableRS"] == status["currentPodHash"] && seen.alive().count() <= 1
+    status["stableRS"].is_string()
+        && status["stableRS"] == status["currentPodHash"]
+        && seen.active_replica_sets().count() <= 1
 }
 
-pub(super) fn named<'a>(seen: &'a Scene, field: &str) -> Option<&'a ReplicaSet> {
+pub(super) fn replica_set_in_status<'a>(seen: &'a WorkloadSnapshot, field: &str) -> Option<&'a ReplicaSet> {
     let hash = seen.workload["status"].get(field).filter(|hash| hash.is_string())?;
-    seen.sets.iter().find(|set| set.meta("labels")[HASH] == *hash)
+    seen.replica_sets.iter().find(|set| set.meta("labels")[HASH] == *hash)
 }
 
 /// `status.observedGeneration`, which is a string in a Rollout.
-pub(super) fn observed(status: &Value) -> Option<i64> {
+pub(super) fn observed_generation(status: &Value) -> Option<i64> {
     status["observedGeneration"].as_str()?.parse().ok()
 }
 
 /// Why the Rollout's strategy rules out an adoption, as a predicate of the workload.
-pub(super) fn unsupported_strategy(seen: &Scene) -> Option<String> {
+pub(super) fn unsupported_strategy(seen: &WorkloadSnapshot) -> Option<String> {
     let strategy = &seen.workload["spec"]["strategy"];
     let canary = &strategy["canary"];
     if !canary.is_object() || strategy["blueGreen"].is_object() {
@@ -55,9 +60,9 @@ pub(super) fn unsupported_strategy(seen: &Scene) -> Option<String> {
 }
 
 /// Why the controller would not recognize the stable ReplicaSet by its template, as a predicate of the workload.
-pub(super) fn mismatch(seen: &Scene, adoption: &Adoption) -> Option<String> {
-    let stable = named(seen, "stableRS")?;
-    let mut live = without_blocks(&stable.0["spec"]["template"], &adoption.want);
+pub(super) fn mismatch(seen: &WorkloadSnapshot, adoption: &Adoption) -> Option<String> {
+    let stable = replica_set_in_status(seen, "stableRS")?;
+    let mut live = without_resources(&stable.0["spec"]["template"], &adoption.desired);
     let ephemeral = stable.meta("annotations")[EPHEMERAL_METADATA].as_str();
     let ephemeral = ephemeral.and_then(|text| serde_json::from_str::<Value>(text).ok()).unwrap_or_default();
     for kind in ["labels", "annotations"] {
@@ -65,7 +70,7 @@ pub(super) fn mismatch(seen: &Scene, adoption: &Adoption) -> Option<String> {
             entries.retain(|key, _| key != HASH && ephemeral[kind].get(key).is_none());
         }
     }
-    let desired = without_blocks(&seen.workload["spec"]["template"], &adoption.want);
+    let desired = without_resources(&seen.workload["spec"]["template"], &adoption.desired);
     let path = difference(&canonical(live), &canonical(desired))?;
     Some(format!(
         "differs from its ReplicaSet {} in .spec.template{path}, so Argo Rollouts would replace the pods",
@@ -73,7 +78,7 @@ pub(super) fn mismatch(seen: &Scene, adoption: &Adoption) -> Option<String> {
     ))
 }
 
-fn collision_count(seen: &Scene) -> i64 {
+fn collision_count(seen: &WorkloadSnapshot) -> i64 {
     seen.workload["status"]["collisionCount"].as_i64().unwrap_or(0)
 }
 
@@ -82,50 +87,59 @@ fn min_collision_count(set: &ReplicaSet) -> Option<i64> {
 }
 
 /// The write that retires the hash label of an edited ReplicaSet, unless that is done.
-pub(super) fn retire_hash(seen: &Scene) -> Option<Write> {
-    let count =
-        seen.sets.iter().filter_map(min_collision_count).max().filter(|count| *count > collision_count(seen))?;
+pub(super) fn retire_hash(seen: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+    let count = seen
+        .replica_sets
+        .iter()
+        .filter_map(min_collision_count)
+        .max()
+        .filter(|count| *count > collision_count(seen))?;
     let operation = json!({"op": "add", "path": "/status/collisionCount", "value": count});
-    Some(Write::Status(guarded(seen.version(), vec![operation])))
+    Some(AdoptionWrite::Status(with_resource_version(seen.resource_version(), vec![operation])))
 }
 
 /// Copies the template's resources to the stable ReplicaSet and, in the same patch, notes that its hash label is stale.
-fn edit(adoption: &Adoption, seen: &Scene, stable: &ReplicaSet, template: &Template) -> Option<Write> {
+fn edit(
+    adoption: &Adoption,
+    seen: &WorkloadSnapshot,
+    stable: &ReplicaSet,
+    template: &TemplateResources,
+) -> Option<AdoptionWrite> {
     let count = collision_count(seen);
     // Undoing an unfinished edit makes the label correct again.
-    let is_restored = adoption.undoes && min_collision_count(stable).is_some_and(|needed| needed > count);
+    let is_restored = adoption.is_undo && min_collision_count(stable).is_some_and(|needed| needed > count);
     let mut annotations = stable.meta("annotations").clone();
     annotations[MIN_COLLISION_COUNT] = (count + i64::from(!is_restored)).to_string().into();
-    bring(
+    copy_resources(
         stable,
         template,
-        &adoption.want,
+        &adoption.desired,
         Some(json!({"op": "add", "path": "/metadata/annotations", "value": annotations})),
     )
 }
 
 /// The template has the values: makes the stable ReplicaSet the current one again.
-pub(super) fn settle(adoption: &Adoption, seen: &Scene, template: &Template) -> Next {
+pub(super) fn settle(adoption: &Adoption, seen: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
     if !seen.is_observed() {
-        return Next::Wait(Awaited::Controller);
+        return AdoptionStep::Wait(AdoptionWait::Controller);
     }
-    let Some(stable) = named(seen, "stableRS") else { return free(adoption, seen) };
-    let is_settled = stable.has_blocks_of(template, &adoption.want);
-    let is_current = is_settled && is_whole(seen);
+    let Some(stable) = replica_set_in_status(seen, "stableRS") else { return finish(adoption, seen) };
+    let is_settled = stable.has_resources_of(template, &adoption.desired);
+    let is_current = is_settled && is_fully_promoted(seen);
     if !seen.is_held() && !is_current {
-        return let_roll(adoption, seen, LET_GO.to_owned());
+        return release_for_rollout(adoption, seen, RELEASED_EARLY.to_owned());
     }
-    if seen.alive().any(|set| set.name() != stable.name()) {
-        return let_roll(adoption, seen, "its pods belong to another template".to_owned());
+    if seen.active_replica_sets().any(|set| set.name() != stable.name()) {
+        return release_for_rollout(adoption, seen, "its pods belong to another template".to_owned());
     }
     // One write at a time. The controller creates an empty ReplicaSet for the new template even while paused, and would create it
     // again if it saw the deletion before the edit.
-    let duplicate = named(seen, "currentPodHash").filter(|current| current.name() != stable.name());
-    let write = if is_settled { duplicate.map(forget) } else { edit(adoption, seen, stable, template) };
+    let duplicate = replica_set_in_status(seen, "currentPodHash").filter(|current| current.name() != stable.name());
+    let write = if is_settled { duplicate.map(delete_replica_set) } else { edit(adoption, seen, stable, template) };
     match write {
-        Some(write) => Next::Write(vec![write]),
-        None if is_whole(seen) && seen.is_taken_up() => free(adoption, seen),
-        None => Next::Wait(Awaited::Controller),
+        Some(write) => AdoptionStep::Write(vec![write]),
+        None if is_fully_promoted(seen) && seen.are_pods_updated() => finish(adoption, seen),
+        None => AdoptionStep::Wait(AdoptionWait::Controller),
     }
 }
 

@@ -3,7 +3,7 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::adopt::{Begun, begin, next};
+use crate::core::adopt::{AdoptionPlan, next_step, plan_adoption};
 use crate::core::testing::containers;
 use crate::core::workload::WorkloadKind;
 
@@ -20,27 +20,27 @@ fn replica_set(hash: &str, cpu: &str, replicas: u32) -> ReplicaSet {
     ReplicaSet(json!({"metadata": metadata, "spec": {"replicas": replicas, "template": template}}))
 }
 
-fn rollout() -> Scene {
+fn rollout() -> WorkloadSnapshot {
     let workload = json!({
         "metadata": {"uid": "w", "resourceVersion": "7", "generation": 2},
         "spec": {"template": template("20m"), "strategy": {"canary": {"steps": [{"setWeight": 10}, {"analysis": {}}]}}},
         "status": {"observedGeneration": "2", "stableRS": "one", "currentPodHash": "one", "replicas": 3, "updatedReplicas": 3},
     });
-    let sets = vec![replica_set("one", "20m", 3)];
-    Scene { kind: WorkloadKind::Rollout, workload, sets, newest: None, pods: Vec::new() }
+    let replica_sets = vec![replica_set("one", "20m", 3)];
+    WorkloadSnapshot { kind: WorkloadKind::Rollout, workload, replica_sets, update_revision: None, pods: Vec::new() }
 }
 
-fn begun(seen: &Scene) -> Result<Adoption, String> {
-    match begin(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
-        Begun::Adoption(adoption) => Ok(*adoption),
-        Begun::Refused(why) => Err(why),
-        Begun::NotYet => panic!("not observed"),
+fn begun(seen: &WorkloadSnapshot) -> Result<Adoption, String> {
+    match plan_adoption(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
+        AdoptionPlan::Adoption(adoption) => Ok(*adoption),
+        AdoptionPlan::Refused(why) => Err(why),
+        AdoptionPlan::NotObserved => panic!("not observed"),
     }
 }
 
 /// Applies the single next write to `seen`, and returns its target.
-fn apply_next(adoption: &Adoption, seen: &mut Scene) -> String {
-    let Next::Write(writes) = next(adoption, seen) else { panic!("{:?}", next(adoption, seen)) };
+fn apply_next(adoption: &Adoption, seen: &mut WorkloadSnapshot) -> String {
+    let AdoptionStep::Write(writes) = next_step(adoption, seen) else { panic!("{:?}", next_step(adoption, seen)) };
     let apply = |object: &mut Value, patch: &Value| {
         for operation in patch.as_array().unwrap() {
             let (parent, key) = operation["path"].as_str().unwrap().rsplit_once('/').unwrap();
@@ -48,16 +48,16 @@ fn apply_next(adoption: &Adoption, seen: &mut Scene) -> String {
         }
     };
     match &writes[..] {
-        [write @ (Write::Workload(patch) | Write::Status(patch))] => {
+        [write @ (AdoptionWrite::Workload(patch) | AdoptionWrite::Status(patch))] => {
             apply(&mut seen.workload, patch);
-            if matches!(write, Write::Status(_)) { "status" } else { "rollout" }.to_owned()
+            if matches!(write, AdoptionWrite::Status(_)) { "status" } else { "rollout" }.to_owned()
         }
-        [Write::ReplicaSet { name, patch }] => {
-            apply(&mut seen.sets.iter_mut().find(|set| set.name() == name).unwrap().0, patch);
+        [AdoptionWrite::ReplicaSet { name, patch }] => {
+            apply(&mut seen.replica_sets.iter_mut().find(|set| set.name() == name).unwrap().0, patch);
             format!("patch {name}")
         }
-        [Write::ForgetReplicaSet { name, .. }] => {
-            seen.sets.retain(|set| set.name() != name);
+        [AdoptionWrite::DeleteReplicaSet { name, .. }] => {
+            seen.replica_sets.retain(|set| set.name() != name);
             format!("delete {name}")
         }
         other => panic!("{other:?}"),
@@ -65,15 +65,15 @@ fn apply_next(adoption: &Adoption, seen: &mut Scene) -> String {
 }
 
 /// The template and the stable ReplicaSet have the values; the controller's empty ReplicaSet still exists.
-fn edited() -> (Adoption, Scene) {
+fn edited() -> (Adoption, WorkloadSnapshot) {
     let mut seen = rollout();
     let adoption = begun(&seen).unwrap();
     assert_eq!(apply_next(&adoption, &mut seen), "rollout");
     seen.workload["metadata"]["generation"] = 3.into();
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller));
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Wait(AdoptionWait::Controller));
     seen.workload["status"]["observedGeneration"] = "3".into();
     seen.workload["status"]["currentPodHash"] = "two".into();
-    seen.sets.push(replica_set("two", "30m", 0));
+    seen.replica_sets.push(replica_set("two", "30m", 0));
     assert_eq!(apply_next(&adoption, &mut seen), "patch one");
     (adoption, seen)
 }
@@ -82,22 +82,26 @@ fn edited() -> (Adoption, Scene) {
 fn the_old_hash_is_retired_before_the_rollout_resumes() {
     let (adoption, mut seen) = edited();
     assert_eq!(apply_next(&adoption, &mut seen), "delete two");
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller), "resuming now would replace every pod");
+    assert_eq!(
+        next_step(&adoption, &seen),
+        AdoptionStep::Wait(AdoptionWait::Controller),
+        "resuming now would replace every pod"
+    );
     seen.workload["status"]["currentPodHash"] = "one".into();
     assert_eq!(apply_next(&adoption, &mut seen), "status");
     assert_eq!((collision_count(&seen), seen.is_held()), (1, true));
     assert_eq!(apply_next(&adoption, &mut seen), "rollout");
-    assert_eq!((next(&adoption, &seen), seen.is_held()), (Next::Done, false));
+    assert_eq!((next_step(&adoption, &seen), seen.is_held()), (AdoptionStep::Done, false));
 }
 
 #[test]
 fn undoing_an_unfinished_edit_keeps_the_hash() {
     let (adoption, mut seen) = edited();
-    let back = adoption.back();
+    let back = adoption.reversed();
     assert_eq!(apply_next(&back, &mut seen), "rollout");
     seen.workload["status"]["currentPodHash"] = "one".into();
     assert_eq!([apply_next(&back, &mut seen), apply_next(&back, &mut seen)], ["patch one", "rollout"]);
-    assert_eq!((next(&back, &seen), collision_count(&seen)), (Next::Done, 0));
+    assert_eq!((next_step(&back, &seen), collision_count(&seen)), (AdoptionStep::Done, 0));
 }
 
 #[test]
@@ -105,7 +109,7 @@ fn the_old_hash_is_also_retired_before_a_normal_update() {
     let (adoption, mut seen) = edited();
     seen.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
     assert_eq!([apply_next(&adoption, &mut seen), apply_next(&adoption, &mut seen)], ["status", "rollout"]);
-    assert!(matches!(next(&adoption, &seen), Next::Rolls(_)));
+    assert!(matches!(next_step(&adoption, &seen), AdoptionStep::NormalRollout(_)));
 }
 
 #[test]
@@ -133,8 +137,8 @@ fn unsafe_configurations_are_refused(#[case] path: &str, #[case] value: Value, #
 #[test]
 fn stable_metadata_is_not_a_difference() {
     let mut seen = rollout();
-    seen.sets[0].0["spec"]["template"]["metadata"]["labels"]["role"] = "stable".into();
+    seen.replica_sets[0].0["spec"]["template"]["metadata"]["labels"]["role"] = "stable".into();
     assert!(begun(&seen).unwrap_err().contains(".metadata.labels.role"));
-    seen.sets[0].0["metadata"]["annotations"] = json!({EPHEMERAL_METADATA: r#"{"labels":{"role":"stable"}}"#});
+    seen.replica_sets[0].0["metadata"]["annotations"] = json!({EPHEMERAL_METADATA: r#"{"labels":{"role":"stable"}}"#});
     assert!(begun(&seen).is_ok());
 }

@@ -4,27 +4,33 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::core::adopt::{Next, ReplicaSet, next};
+use crate::core::adopt::{AdoptionStep, ReplicaSet, next_step};
 use crate::core::testing::{containers, pod};
 
 fn template(cpu: &str) -> Value {
     json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": cpu}}}]}})
 }
 
-fn deployment(cpu: &str, of_set: &str) -> Scene {
+fn deployment(cpu: &str, of_set: &str) -> WorkloadSnapshot {
     let set = json!({"metadata": {"name": "web-1", "uid": "r"}, "spec": {"replicas": 1, "template": template(of_set)}});
     let workload = json!({
         "metadata": {"uid": "w", "generation": 1}, "spec": {"template": template(cpu)},
         "status": {"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1},
     });
-    Scene { kind: WorkloadKind::Deployment, workload, sets: vec![ReplicaSet(set)], newest: None, pods: Vec::new() }
+    WorkloadSnapshot {
+        kind: WorkloadKind::Deployment,
+        workload,
+        replica_sets: vec![ReplicaSet(set)],
+        update_revision: None,
+        pods: Vec::new(),
+    }
 }
 
-fn begun(seen: &Scene) -> Result<Adoption, String> {
-    match begin(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
-        Begun::Adoption(adoption) => Ok(*adoption),
-        Begun::Refused(why) => Err(why),
-        Begun::NotYet => Err("not yet".to_owned()),
+fn begun(seen: &WorkloadSnapshot) -> Result<Adoption, String> {
+    match plan_adoption(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
+        AdoptionPlan::Adoption(adoption) => Ok(*adoption),
+        AdoptionPlan::Refused(why) => Err(why),
+        AdoptionPlan::NotObserved => Err("not yet".to_owned()),
     }
 }
 
@@ -37,7 +43,7 @@ fn a_paused_or_updating_deployment_is_refused() {
     let rolls = "has a rollout in progress: `kubectl rollout status` waits for it";
     assert_eq!(begun(&deployment("25m", "20m")).unwrap_err(), rolls);
     let mut two = deployment("20m", "20m");
-    two.sets.extend(deployment("20m", "25m").sets);
+    two.replica_sets.extend(deployment("20m", "25m").replica_sets);
     assert_eq!(begun(&two).unwrap_err(), rolls);
     let mut unseen = deployment("20m", "20m");
     unseen.workload["metadata"]["generation"] = 2.into();
@@ -53,9 +59,14 @@ fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] why: &st
     let mut old = pod(&[("app", "requests.cpu=20m")]);
     (old.name, old.template_hash) = ("db-0".into(), Some("old".into()));
     seen.workload["spec"]["updateStrategy"] = strategy;
-    let mut seen = Scene { kind: WorkloadKind::StatefulSet, newest: Some("new".into()), pods: vec![old], ..seen };
+    let mut seen = WorkloadSnapshot {
+        kind: WorkloadKind::StatefulSet,
+        update_revision: Some("new".into()),
+        pods: vec![old],
+        ..seen
+    };
     assert_eq!(begun(&seen).unwrap_err(), format!("has pods of an older template (db-0): {why}"));
-    seen.newest = Some("old".into());
+    seen.update_revision = Some("old".into());
     assert!(begun(&seen).is_ok(), "a partition or OnDelete alone is allowed");
 }
 
@@ -71,7 +82,7 @@ fn only_known_strategies_are_allowed(
     #[case] strategy: Value,
     #[case] want: Option<&str>,
 ) {
-    let mut seen = Scene { kind, ..deployment("20m", "20m") };
+    let mut seen = WorkloadSnapshot { kind, ..deployment("20m", "20m") };
     seen.workload["spec"][field] = strategy;
     let refusal = begun(&seen).err();
     assert_eq!(refusal.is_some(), want.is_some(), "{refusal:?}");
@@ -82,74 +93,80 @@ fn only_known_strategies_are_allowed(
 fn undo_requires_the_adopted_values_in_the_template() {
     let seen = deployment("20m", "20m");
     let adoption = begun(&seen).unwrap();
-    assert_eq!(undo(&adoption, &seen), None, "already restored");
-    assert_eq!(undo(&adoption, &deployment("99m", "99m")), None, "the template has changed since");
+    assert_eq!(plan_undo(&adoption, &seen), None, "already restored");
+    assert_eq!(plan_undo(&adoption, &deployment("99m", "99m")), None, "the template has changed since");
     let mut adopted = deployment("30m", "30m");
-    let Some(Begun::Adoption(back)) = undo(&adoption, &adopted) else { panic!("not undone") };
-    assert_eq!((&back.want, &back.had, back.undoes), (&adoption.had, &adoption.want, true));
+    let Some(AdoptionPlan::Adoption(back)) = plan_undo(&adoption, &adopted) else { panic!("not undone") };
+    assert_eq!((&back.desired, &back.previous, back.is_undo), (&adoption.previous, &adoption.desired, true));
     adopted.workload["spec"]["paused"] = true.into();
     let paused = "is paused: `kubectl rollout resume` first".to_owned();
-    assert_eq!(undo(&adoption, &adopted), Some(Begun::Refused(paused)), "paused by the user after the adoption");
+    assert_eq!(
+        plan_undo(&adoption, &adopted),
+        Some(AdoptionPlan::Refused(paused)),
+        "paused by the user after the adoption"
+    );
     adopted.workload["metadata"]["labels"] = json!({"argocd.argoproj.io/instance": "shop"});
     let why =
         "is managed by Argo CD: revert the change in git and apply it under `kubectl kapr adopt`, which keeps the pods"
             .to_owned();
-    assert_eq!(undo(&adoption, &adopted), Some(Begun::Refused(why)));
+    assert_eq!(plan_undo(&adoption, &adopted), Some(AdoptionPlan::Refused(why)));
 }
 
 #[test]
 fn an_unfinished_adoption_is_undone_from_any_point() {
     let seen = deployment("20m", "20m");
-    let back = begun(&seen).unwrap().back();
-    assert_eq!(next(&back, &seen), Next::Done, "nothing was written");
+    let back = begun(&seen).unwrap().reversed();
+    assert_eq!(next_step(&back, &seen), AdoptionStep::Done, "nothing was written");
     let held = |cpu, of_set| {
         let mut held = deployment(cpu, of_set);
         held.workload["spec"]["paused"] = true.into();
         held
     };
-    let writes = |next: Next| format!("{next:?}");
-    assert!(writes(next(&back, &held("30m", "20m"))).contains("20m"), "the old values");
-    assert!(writes(next(&back, &held("20m", "20m"))).contains("remove"), "released");
+    let writes = |next: AdoptionStep| format!("{next:?}");
+    assert!(writes(next_step(&back, &held("30m", "20m"))).contains("20m"), "the old values");
+    assert!(writes(next_step(&back, &held("20m", "20m"))).contains("remove"), "released");
     let mut image = held("30m", "20m");
     image.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
     assert!(
-        writes(next(&back, &image)).contains("remove"),
+        writes(next_step(&back, &image)).contains("remove"),
         "a manifest with more than the values was applied: released"
     );
 
     // A template that another tool applied stays, and the ReplicaSet follows it.
-    let brought = Adoption { until: Some(Timestamp::MAX), ..back };
-    let first = writes(next(&brought, &held("30m", "20m")));
+    let brought = Adoption { manifest_deadline: Some(Timestamp::MAX), ..back };
+    let first = writes(next_step(&brought, &held("30m", "20m")));
     assert!(first.contains("ReplicaSet") && first.contains("30m"), "{first}");
-    assert!(writes(next(&brought, &held("30m", "30m"))).contains("remove"), "released");
-    assert_eq!(next(&brought, &deployment("30m", "30m")), Next::Done);
+    assert!(writes(next_step(&brought, &held("30m", "30m"))).contains("remove"), "released");
+    assert_eq!(next_step(&brought, &deployment("30m", "30m")), AdoptionStep::Done);
 }
 
 /// Others may change the rest of the strategy during the hold.
 #[test]
 fn release_restores_only_the_hold_field() {
     let with = |kind, strategy: Value| {
-        let mut seen = Scene { kind, newest: Some("new".into()), ..deployment("30m", "30m") };
+        let mut seen = WorkloadSnapshot { kind, update_revision: Some("new".into()), ..deployment("30m", "30m") };
         seen.workload["spec"]["updateStrategy"] = strategy;
         seen
     };
     let daemon_set =
         begun(&with(WorkloadKind::DaemonSet, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}})));
     let held = with(WorkloadKind::DaemonSet, json!({"type": "OnDelete", "rollingUpdate": {"maxUnavailable": "50%"}}));
-    let freed = held.freed(&daemon_set.unwrap());
+    let freed = held.strategy_without_hold(&daemon_set.unwrap());
     assert_eq!(freed, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "50%"}}));
     let stateful_set = begun(&with(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"}))).unwrap();
     let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": i32::MAX, "maxUnavailable": 2}});
-    let freed = with(WorkloadKind::StatefulSet, strategy).freed(&stateful_set);
+    let freed = with(WorkloadKind::StatefulSet, strategy).strategy_without_hold(&stateful_set);
     assert_eq!(freed, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}));
     // A partition that a user sets while the manifest is awaited is kept.
-    let waiting = Adoption { until: Some(Timestamp::MAX), ..stateful_set };
+    let waiting = Adoption { manifest_deadline: Some(Timestamp::MAX), ..stateful_set };
     let mut changed =
         with(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}));
     changed.workload["spec"]["template"] = template("30m");
-    let waiting =
-        Adoption { want: waiting.had.clone().into_keys().map(|name| (name, Block::default())).collect(), ..waiting };
-    assert!(matches!(next(&waiting, &changed), Next::Rolls(_)));
+    let waiting = Adoption {
+        desired: waiting.previous.clone().into_keys().map(|name| (name, ResourceBlock::default())).collect(),
+        ..waiting
+    };
+    assert!(matches!(next_step(&waiting, &changed), AdoptionStep::NormalRollout(_)));
 }
 
 #[test]
@@ -157,14 +174,14 @@ fn a_strategy_changed_by_the_user_is_kept() {
     let strategy =
         |unavailable: u32| json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": unavailable}});
     let at = |cpu, unavailable| {
-        let mut seen = Scene { kind: WorkloadKind::DaemonSet, ..deployment(cpu, cpu) };
-        seen.newest = Some("new".into());
+        let mut seen = WorkloadSnapshot { kind: WorkloadKind::DaemonSet, ..deployment(cpu, cpu) };
+        seen.update_revision = Some("new".into());
         seen.workload["spec"]["updateStrategy"] = strategy(unavailable);
         seen
     };
     let adoption = begun(&at("20m", 1)).unwrap();
-    assert_eq!(next(&adoption, &at("30m", 2)), Next::Done, "not written back");
-    let Some(Begun::Adoption(back)) = undo(&adoption, &at("30m", 2)) else { panic!("not undone") };
+    assert_eq!(next_step(&adoption, &at("30m", 2)), AdoptionStep::Done, "not written back");
+    let Some(AdoptionPlan::Adoption(back)) = plan_undo(&adoption, &at("30m", 2)) else { panic!("not undone") };
     assert_eq!(back.strategy, strategy(2));
 }
 
@@ -184,7 +201,7 @@ fn a_strategy_changed_by_the_user_is_kept() {
     None
 )]
 fn a_manifest_that_sets_the_hold_field_is_detected(#[case] meta: Value, #[case] want: Option<&str>) {
-    let seen = Scene { kind: WorkloadKind::DaemonSet, ..deployment("20m", "20m") };
-    let seen = Scene { workload: json!({"metadata": meta}), ..seen };
-    assert_eq!(seen.field_of_manifest(), want);
+    let seen = WorkloadSnapshot { kind: WorkloadKind::DaemonSet, ..deployment("20m", "20m") };
+    let seen = WorkloadSnapshot { workload: json!({"metadata": meta}), ..seen };
+    assert_eq!(seen.hold_field_in_manifest(), want);
 }

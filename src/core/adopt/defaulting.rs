@@ -4,7 +4,7 @@
 //! was, so a template that gets only the new limit would give new pods a request that no run has validated.
 
 use crate::core::pod::PodView;
-use crate::core::resources::{ContainerResources, Key};
+use crate::core::resources::{ContainerResources, ResourceKey};
 
 /// `values`, plus the running pods' requests where `template` with `values` would default to others. If the pods differ, the highest
 /// request is used.
@@ -16,7 +16,7 @@ pub fn with_live_requests<'a>(
     let pods = pods.filter(|pod| !pod.terminating).collect::<Vec<_>>();
     for (name, block) in &mut values {
         let merged = template.get(name).copied().unwrap_or_default().overlaid(block);
-        for (request, limit) in Key::PAIRS {
+        for (request, limit) in ResourceKey::PAIRS {
             let (None, Some(limit)) = (merged.get(request), merged.get(limit)) else { continue };
             let live = pods.iter().filter_map(|pod| pod.containers.get(name.as_str())?.desired.get(request)).max();
             block.set(request, live.filter(|live| *live < limit));

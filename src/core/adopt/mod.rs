@@ -15,13 +15,13 @@ mod ownership;
 pub mod request;
 mod scene;
 
-pub use begin::{Begun, begin, undo};
+pub use begin::{AdoptionPlan, plan_adoption, plan_undo};
 pub use canonical::quote_quantities;
 pub use defaulting::with_live_requests;
-pub use next::{Awaited, Next, Write, next, preview, unpause};
-pub use order::{Answer, Order, Task};
+pub use next::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
+pub use order::{AdoptionOrder, AdoptionOutcome, AdoptionTask};
 pub use ownership::disown_strategy;
-pub use scene::{ReplicaSet, Scene};
+pub use scene::{ReplicaSet, WorkloadSnapshot};
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::persist::{Block, Template};
+use super::persist::{ResourceBlock, TemplateResources};
 use super::workload::WorkloadKind;
 
 /// The planned template change. Recorded before the first write.
@@ -37,46 +37,55 @@ use super::workload::WorkloadKind;
 #[serde(rename_all = "camelCase")]
 pub struct Adoption {
     /// The desired resources, by container.
-    pub want: BTreeMap<String, Block>,
+    #[serde(rename = "want")]
+    pub desired: BTreeMap<String, ResourceBlock>,
     /// The previous resources.
-    pub had: BTreeMap<String, Block>,
+    #[serde(rename = "had")]
+    pub previous: BTreeMap<String, ResourceBlock>,
     /// `spec.updateStrategy` before the hold. Null for a Deployment or Rollout, which is paused instead.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub strategy: Value,
     /// A digest of the rest of the template. A manifest that changes it causes a normal rollout.
-    pub rest: String,
+    #[serde(rename = "rest")]
+    pub template_digest: String,
     /// The same digest by the controller's own rules, under which `securityContext: {}` differs from none. Absent in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exact_rest: Option<String>,
+    #[serde(rename = "exactRest")]
+    pub exact_template_digest: Option<String>,
     /// Set if another tool applies the manifest: the deadline for that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub until: Option<Timestamp>,
+    #[serde(rename = "until")]
+    pub manifest_deadline: Option<Timestamp>,
     /// Whether this undoes an earlier adoption.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub undoes: bool,
+    #[serde(rename = "undoes")]
+    pub is_undo: bool,
 }
 
 /// The state of a run's adoption.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum Progress {
-    /// Nothing has been written yet. `until` is the deadline for a manifest that another tool applies.
-    Wanted {
+pub enum AdoptionState {
+    /// Nothing has been written yet. `manifest_deadline` is the deadline for a manifest that another tool applies.
+    #[serde(rename = "wanted")]
+    Requested {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Timestamp>,
     },
     /// The workload may be held.
-    Begun(Adoption),
+    #[serde(rename = "begun")]
+    InProgress(Adoption),
     /// The run has ended and the workload is released.
-    Over(Adoption),
+    #[serde(rename = "over")]
+    Finished(Adoption),
 }
 
-impl Progress {
+impl AdoptionState {
     /// The state to keep when the run ends. An undone adoption leaves none.
-    pub fn over(self) -> Option<Self> {
+    pub fn at_run_end(self) -> Option<Self> {
         match self {
-            Self::Begun(adoption) => (!adoption.undoes).then_some(Self::Over(adoption)),
-            Self::Wanted { .. } | Self::Over(_) => Some(self),
+            Self::InProgress(adoption) => (!adoption.is_undo).then_some(Self::Finished(adoption)),
+            Self::Requested { .. } | Self::Finished(_) => Some(self),
         }
     }
 }
@@ -84,39 +93,41 @@ impl Progress {
 impl Adoption {
     /// The adoption that undoes this one from any point. A template that another tool applied is left as it is.
     #[must_use]
-    pub fn back(self) -> Self {
-        Self { want: self.had, had: self.want, undoes: true, ..self }
+    pub fn reversed(self) -> Self {
+        Self { desired: self.previous, previous: self.desired, is_undo: true, ..self }
     }
 
     /// Whether the template has the values.
-    pub fn is_in(&self, seen: &Scene) -> bool {
-        seen.template().is_some_and(|template| has(&template, &self.want))
+    pub fn is_in_template(&self, seen: &WorkloadSnapshot) -> bool {
+        seen.template().is_some_and(|template| has_resources(&template, &self.desired))
     }
 
     /// Whether the template is unchanged apart from the adopted resources.
-    fn has_same_rest(&self, kind: WorkloadKind, workload: &Value) -> bool {
+    fn is_otherwise_unchanged(&self, kind: WorkloadKind, workload: &Value) -> bool {
         let template = &workload["spec"]["template"];
-        match &self.exact_rest {
-            Some(digest) => scene::exact_rest(kind, template, &self.want) == *digest,
-            None => scene::rest(template, &self.want) == self.rest,
+        match &self.exact_template_digest {
+            Some(digest) => scene::exact_template_digest(kind, template, &self.desired) == *digest,
+            None => scene::template_digest(template, &self.desired) == self.template_digest,
         }
     }
 
     /// Whether admission changed the template in `answer`, the response to a dry run of `write`.
-    pub fn is_altered(&self, seen: &Scene, write: &Write, answer: &Value) -> bool {
-        let has_values = Template::of(answer).is_some_and(|template| has(&template, &self.want));
+    pub fn is_mutated_by_admission(&self, seen: &WorkloadSnapshot, write: &AdoptionWrite, answer: &Value) -> bool {
+        let has_values = TemplateResources::of(answer).is_some_and(|template| has_resources(&template, &self.desired));
         match write {
-            Write::Workload(_) => !(has_values || self.until.is_some()) || !self.has_same_rest(seen.kind, answer),
-            Write::ReplicaSet { name, .. } => {
-                let rest = |set: &Value| scene::without_blocks(&set["spec"]["template"], &self.want);
-                !has_values || seen.sets.iter().any(|set| set.name() == name && rest(&set.0) != rest(answer))
+            AdoptionWrite::Workload(_) => {
+                !(has_values || self.manifest_deadline.is_some()) || !self.is_otherwise_unchanged(seen.kind, answer)
             }
-            Write::Status(_) | Write::ForgetReplicaSet { .. } | Write::Pod { .. } => false,
+            AdoptionWrite::ReplicaSet { name, .. } => {
+                let rest = |set: &Value| scene::without_resources(&set["spec"]["template"], &self.desired);
+                !has_values || seen.replica_sets.iter().any(|set| set.name() == name && rest(&set.0) != rest(answer))
+            }
+            AdoptionWrite::Status(_) | AdoptionWrite::DeleteReplicaSet { .. } | AdoptionWrite::Pod { .. } => false,
         }
     }
 }
 
 /// Whether the template has these resources, compared by value.
-fn has(template: &Template, blocks: &BTreeMap<String, Block>) -> bool {
+fn has_resources(template: &TemplateResources, blocks: &BTreeMap<String, ResourceBlock>) -> bool {
     blocks.iter().all(|(name, block)| template.get(name).is_some_and(|now| now.is_same(block)))
 }

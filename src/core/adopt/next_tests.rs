@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::*;
-use crate::core::adopt::begin::{Begun, begin};
+use crate::core::adopt::begin::{AdoptionPlan, plan_adoption};
 use crate::core::testing::{containers, pod};
 
 const OLD: &str = "20m";
@@ -28,30 +28,32 @@ fn replica_set(name: &str, cpu: &str, replicas: u32) -> ReplicaSet {
     }))
 }
 
-fn deployment(cpu: &str) -> Scene {
-    Scene {
+fn deployment(cpu: &str) -> WorkloadSnapshot {
+    WorkloadSnapshot {
         kind: WorkloadKind::Deployment,
         workload: json!({
             "metadata": {"uid": "w", "resourceVersion": "7", "generation": 2},
             "spec": {"template": template(cpu, "web:1")},
             "status": {"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3},
         }),
-        sets: vec![replica_set("web-1", OLD, 3)],
-        newest: Some("1".into()),
+        replica_sets: vec![replica_set("web-1", OLD, 3)],
+        update_revision: Some("1".into()),
         pods: Vec::new(),
     }
 }
 
-fn adoption(seen: &Scene) -> Adoption {
-    match begin(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
-        Begun::Adoption(adoption) => *adoption,
-        other @ (Begun::NotYet | Begun::Refused(_)) => panic!("{other:?}"),
+fn adoption(seen: &WorkloadSnapshot) -> Adoption {
+    match plan_adoption(seen, &containers(&[("app", "requests.cpu=30m")]), None) {
+        AdoptionPlan::Adoption(adoption) => *adoption,
+        other @ (AdoptionPlan::NotObserved | AdoptionPlan::Refused(_)) => panic!("{other:?}"),
     }
 }
 
 /// The paths and values that a patch writes, without its preconditions.
-fn operations(write: &Write) -> Vec<(String, Value)> {
-    let (Write::Workload(patch) | Write::ReplicaSet { patch, .. } | Write::Pod { patch, .. }) = write else {
+fn operations(write: &AdoptionWrite) -> Vec<(String, Value)> {
+    let (AdoptionWrite::Workload(patch) | AdoptionWrite::ReplicaSet { patch, .. } | AdoptionWrite::Pod { patch, .. }) =
+        write
+    else {
         return Vec::new();
     };
     let all = patch.as_array().unwrap().iter();
@@ -59,8 +61,8 @@ fn operations(write: &Write) -> Vec<(String, Value)> {
     all.map(|one| (one["path"].as_str().unwrap().to_owned(), one["value"].clone())).collect()
 }
 
-fn written(next: Next) -> Vec<(String, Value)> {
-    let Next::Write(writes) = next else { panic!("{next:?}") };
+fn written(next: AdoptionStep) -> Vec<(String, Value)> {
+    let AdoptionStep::Write(writes) = next else { panic!("{next:?}") };
     writes.iter().flat_map(operations).collect()
 }
 
@@ -71,7 +73,7 @@ fn a_deployment_is_paused_and_patched_before_its_replica_set() {
     let block = json!({"requests": {"cpu": NEW}});
     let path = "/spec/template/spec/containers/1/resources".to_owned();
     assert_eq!(
-        written(next(&adoption, &seen)),
+        written(next_step(&adoption, &seen)),
         [("/spec/paused".to_owned(), true.into()), (path.clone(), block.clone())],
         "in one write"
     );
@@ -79,32 +81,36 @@ fn a_deployment_is_paused_and_patched_before_its_replica_set() {
     seen.workload["spec"]["template"] = template(NEW, "web:1");
     seen.workload["status"]["updatedReplicas"] = 0.into();
     // The controller would prefer an older ReplicaSet with the same template.
-    seen.sets.push(replica_set("web-0", NEW, 0));
-    let Next::Write(writes) = next(&adoption, &seen) else { panic!("nothing to write") };
-    let forgotten = Write::ForgetReplicaSet { name: "web-0".into(), uid: "web-0".into(), version: "5".into() };
+    seen.replica_sets.push(replica_set("web-0", NEW, 0));
+    let AdoptionStep::Write(writes) = next_step(&adoption, &seen) else { panic!("nothing to write") };
+    let forgotten = AdoptionWrite::DeleteReplicaSet { name: "web-0".into(), uid: "web-0".into(), version: "5".into() };
     assert_eq!(writes[0], forgotten);
     assert_eq!(operations(&writes[1]), [(path, block)]);
-    seen.sets = vec![replica_set("web-1", NEW, 3)];
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller), "resuming now would replace every pod");
+    seen.replica_sets = vec![replica_set("web-1", NEW, 3)];
+    assert_eq!(
+        next_step(&adoption, &seen),
+        AdoptionStep::Wait(AdoptionWait::Controller),
+        "resuming now would replace every pod"
+    );
     seen.workload["status"]["updatedReplicas"] = 3.into();
-    assert_eq!(written(next(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)]);
+    assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)]);
     seen.workload["spec"]["paused"] = Value::Null;
-    assert_eq!(next(&adoption, &seen), Next::Done);
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
 }
 
 #[test]
 fn a_manifest_that_changes_more_is_a_normal_rollout() {
     let mut seen = deployment(OLD);
-    let adoption = Adoption { until: Some(Timestamp::MAX), ..adoption(&seen) };
-    assert_eq!(written(next(&adoption, &seen)), [("/spec/paused".to_owned(), true.into())]);
+    let adoption = Adoption { manifest_deadline: Some(Timestamp::MAX), ..adoption(&seen) };
+    assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), true.into())]);
     seen.workload["spec"]["paused"] = true.into();
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Delivery));
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Wait(AdoptionWait::Manifest));
     for (cpu, image) in [(NEW, "web:2"), ("40m", "web:1")] {
         let mut seen = seen.clone();
         seen.workload["spec"]["template"] = template(cpu, image);
-        assert_eq!(written(next(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)], "{cpu} {image}");
+        assert_eq!(written(next_step(&adoption, &seen)), [("/spec/paused".to_owned(), Value::Null)], "{cpu} {image}");
         seen.workload["spec"]["paused"] = Value::Null;
-        assert!(matches!(next(&adoption, &seen), Next::Rolls(_)), "{cpu} {image}");
+        assert!(matches!(next_step(&adoption, &seen), AdoptionStep::NormalRollout(_)), "{cpu} {image}");
     }
 }
 
@@ -113,18 +119,18 @@ fn quantities_are_compared_by_value() {
     let mut seen = deployment(OLD);
     let adoption = adoption(&seen);
     seen.workload["spec"]["template"] = template("0.03", "web:1");
-    seen.sets = vec![replica_set("web-1", NEW, 3)];
-    assert_eq!(next(&adoption, &seen), Next::Done);
+    seen.replica_sets = vec![replica_set("web-1", NEW, 3)];
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
 }
 
-fn set(kind: WorkloadKind, strategy: Value) -> Scene {
+fn set(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
     let mut one = pod(&[("app", "requests.cpu=30m")]);
     one.template_hash = Some("old".into());
     let mut seen = deployment(OLD);
     seen.workload["spec"]["updateStrategy"] = strategy;
     seen.workload["status"] = json!({"observedGeneration": 2, "replicas": 1, "updatedReplicas": 1,
         "currentNumberScheduled": 1, "updatedNumberScheduled": 1, "currentRevision": "old", "updateRevision": "old"});
-    Scene { kind, sets: Vec::new(), newest: Some("old".into()), pods: vec![one], ..seen }
+    WorkloadSnapshot { kind, replica_sets: Vec::new(), update_revision: Some("old".into()), pods: vec![one], ..seen }
 }
 
 #[rstest::rstest]
@@ -142,53 +148,57 @@ fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] 
     let mut seen = set(kind, was.clone());
     let adoption = adoption(&seen);
     let strategy = "/spec/updateStrategy".to_owned();
-    assert_eq!(written(next(&adoption, &seen))[0], (strategy.clone(), held.clone()));
+    assert_eq!(written(next_step(&adoption, &seen))[0], (strategy.clone(), held.clone()));
     seen.workload["spec"]["updateStrategy"] = held;
     seen.workload["spec"]["template"] = template(NEW, "web:1");
     seen.workload["metadata"]["generation"] = 3.into();
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller), "its new hash is not known yet");
+    assert_eq!(
+        next_step(&adoption, &seen),
+        AdoptionStep::Wait(AdoptionWait::Controller),
+        "its new hash is not known yet"
+    );
     seen.workload["status"]["observedGeneration"] = 3.into();
-    seen.newest = Some("new".into());
+    seen.update_revision = Some("new".into());
     let label = "/metadata/labels/controller-revision-hash".to_owned();
-    assert_eq!(written(next(&adoption, &seen)), [(label, "new".into())]);
+    assert_eq!(written(next_step(&adoption, &seen)), [(label, "new".into())]);
     seen.pods[0].template_hash = Some("new".into());
-    assert_eq!(written(next(&adoption, &seen)), [(strategy, was.clone())]);
+    assert_eq!(written(next_step(&adoption, &seen)), [(strategy, was.clone())]);
     seen.workload["spec"]["updateStrategy"] = was;
-    assert_eq!(next(&adoption, &seen), Next::Done);
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Done);
 }
 
 #[rstest::rstest]
 #[case(deployment(OLD))]
 #[case(set(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"})))]
-fn an_added_empty_struct_is_a_normal_rollout(#[case] mut seen: Scene) {
+fn an_added_empty_struct_is_a_normal_rollout(#[case] mut seen: WorkloadSnapshot) {
     let adoption = adoption(&seen);
     seen.workload["spec"]["template"] = template(NEW, "web:1");
     seen.workload["spec"]["template"]["spec"]["containers"][1]["securityContext"] = json!({});
-    let Next::Rolls(why) = next(&adoption, &seen) else { panic!("adopted") };
+    let AdoptionStep::NormalRollout(why) = next_step(&adoption, &seen) else { panic!("adopted") };
     assert!(why.contains("more than the"), "{why}");
 }
 
 #[test]
 fn a_record_without_the_exact_digest_can_be_resumed() {
     let seen = deployment(OLD);
-    let adoption = Adoption { exact_rest: None, ..adoption(&seen) };
-    assert_eq!(written(next(&adoption, &seen))[0], ("/spec/paused".to_owned(), true.into()));
+    let adoption = Adoption { exact_template_digest: None, ..adoption(&seen) };
+    assert_eq!(written(next_step(&adoption, &seen))[0], ("/spec/paused".to_owned(), true.into()));
 }
 
 #[rstest::rstest]
-#[case(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": NO_ORDINAL}}))]
+#[case(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": HOLD_PARTITION}}))]
 #[case(WorkloadKind::DaemonSet, json!({"type": "OnDelete"}))]
 fn a_terminating_pod_does_not_block_the_release(#[case] kind: WorkloadKind, #[case] held: Value) {
     let mut seen = set(kind, json!({"type": "RollingUpdate"}));
     let adoption = adoption(&seen);
     seen.workload["spec"] = json!({"replicas": 1, "updateStrategy": held, "template": template(NEW, "web:1")});
-    (seen.newest, seen.pods[0].template_hash) = (Some("new".into()), Some("new".into()));
+    (seen.update_revision, seen.pods[0].template_hash) = (Some("new".into()), Some("new".into()));
     seen.workload["status"] = json!({"observedGeneration": 2, "replicas": 2, "currentNumberScheduled": 2, "currentRevision": "old", "updateRevision": "new"});
-    assert_eq!(next(&adoption, &seen), Next::Wait(Awaited::Controller));
+    assert_eq!(next_step(&adoption, &seen), AdoptionStep::Wait(AdoptionWait::Controller));
     seen.workload["status"]["updatedReplicas"] = 1.into();
     seen.workload["status"]["updatedNumberScheduled"] = 1.into();
     assert_eq!(
-        written(next(&adoption, &seen)),
+        written(next_step(&adoption, &seen)),
         [("/spec/updateStrategy".to_owned(), json!({"type": "RollingUpdate"}))]
     );
 }
@@ -197,10 +207,12 @@ fn a_terminating_pod_does_not_block_the_release(#[case] kind: WorkloadKind, #[ca
 fn the_dry_run_detects_a_mutated_replica_set() {
     let seen = deployment(OLD);
     let adoption = adoption(&seen);
-    let writes = preview(&adoption, &seen);
-    let [Write::Workload(_), write @ Write::ReplicaSet { .. }] = &writes[..] else { panic!("{writes:?}") };
+    let writes = dry_run_writes(&adoption, &seen);
+    let [AdoptionWrite::Workload(_), write @ AdoptionWrite::ReplicaSet { .. }] = &writes[..] else {
+        panic!("{writes:?}")
+    };
     let mut answer = replica_set("web-1", NEW, 3).0;
-    assert!(!adoption.is_altered(&seen, write, &answer));
+    assert!(!adoption.is_mutated_by_admission(&seen, write, &answer));
     answer["spec"]["template"]["spec"]["enableServiceLinks"] = false.into();
-    assert!(adoption.is_altered(&seen, write, &answer));
+    assert!(adoption.is_mutated_by_admission(&seen, write, &answer));
 }

@@ -5,11 +5,11 @@
 
 use serde_json::{Map, json};
 
-use super::next::{Write, guarded};
-use super::scene::Scene;
+use super::next::{AdoptionWrite, with_resource_version};
+use super::scene::WorkloadSnapshot;
 
 /// The patch that ends `manager`'s ownership of the update strategy, if it has any.
-pub fn disown_strategy(seen: &Scene, manager: &str) -> Option<Write> {
+pub fn disown_strategy(seen: &WorkloadSnapshot, manager: &str) -> Option<AdoptionWrite> {
     let entries = seen.workload["metadata"]["managedFields"].as_array()?;
     let index = entries.iter().position(|entry| {
         entry["manager"] == manager
@@ -26,7 +26,7 @@ pub fn disown_strategy(seen: &Scene, manager: &str) -> Option<Write> {
     } else {
         json!({"op": "replace", "path": format!("{path}/fieldsV1"), "value": fields})
     };
-    Some(Write::Workload(guarded(seen.version(), vec![operation])))
+    Some(AdoptionWrite::Workload(with_resource_version(seen.resource_version(), vec![operation])))
 }
 
 #[cfg(test)]
@@ -48,8 +48,14 @@ mod tests {
         let entry = |manager, spec| json!({"manager": manager, "operation": "Update", "fieldsV1": {"f:spec": spec}});
         let entries = [entry("helm", json!({"f:updateStrategy": {}})), entry("kapr", owned)];
         let workload = json!({"metadata": {"resourceVersion": "7", "managedFields": entries}});
-        let seen = Scene { kind: WorkloadKind::DaemonSet, workload, sets: Vec::new(), newest: None, pods: Vec::new() };
-        let want = want.map(|operation| Write::Workload(guarded(&json!("7"), vec![operation])));
+        let seen = WorkloadSnapshot {
+            kind: WorkloadKind::DaemonSet,
+            workload,
+            replica_sets: Vec::new(),
+            update_revision: None,
+            pods: Vec::new(),
+        };
+        let want = want.map(|operation| AdoptionWrite::Workload(with_resource_version(&json!("7"), vec![operation])));
         assert_eq!(disown_strategy(&seen, "kapr"), want);
     }
 }

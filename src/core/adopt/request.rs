@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 
-use super::Progress;
-use super::fit::Proven;
+use super::AdoptionState;
+use super::fit::AdoptableValues;
 use crate::core::journal::{Entry, Record};
 use crate::core::startup::{StartupCheck, StartupMode};
 
@@ -17,13 +17,13 @@ pub struct AdoptRequest {
 
 impl AdoptRequest {
     /// `is_in_template`: new pods already get the values.
-    pub fn entries(self, record: &Record, validated: Proven, is_in_template: bool) -> Vec<Entry> {
+    pub fn entries(self, record: &Record, validated: AdoptableValues, is_in_template: bool) -> Vec<Entry> {
         let check = self.verify_startup.map(|mode| Entry::Startup { check: StartupCheck::Pending { mode } });
         // A second adoption would forget the old template, which a rollback needs.
         let is_adopted = is_in_template
             && validated.is_persisted
-            && record.run.as_ref().is_some_and(|run| matches!(run.adoption, Some(Progress::Over(_))));
+            && record.run.as_ref().is_some_and(|run| matches!(run.adoption, Some(AdoptionState::Finished(_))));
         let adopt = (!is_adopted).then_some(Entry::Adopt { until: self.until, allow_unhealthy: self.allow_unhealthy });
-        [validated.start.map(Entry::RunStarted), adopt, check].into_iter().flatten().collect()
+        [validated.new_run.map(Entry::RunStarted), adopt, check].into_iter().flatten().collect()
     }
 }

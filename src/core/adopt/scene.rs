@@ -8,12 +8,12 @@ use sha2::{Digest as _, Sha256};
 
 use super::canonical::canonical;
 use super::{Adoption, argo};
-use crate::core::persist::{Block, Template};
+use crate::core::persist::{ResourceBlock, TemplateResources};
 use crate::core::pod::PodView;
 use crate::core::workload::WorkloadKind;
 
 /// A partition above every possible ordinal.
-pub(super) const NO_ORDINAL: i64 = i32::MAX as i64;
+pub(super) const HOLD_PARTITION: i64 = i32::MAX as i64;
 
 /// The annotation in which client-side apply stores the manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -23,14 +23,14 @@ const HASH: &str = "pod-template-hash";
 
 /// A workload and everything that determines whether its pods are replaced.
 #[derive(Clone, Debug)]
-pub struct Scene {
+pub struct WorkloadSnapshot {
     pub kind: WorkloadKind,
     /// The object as the API server returns it.
     pub workload: Value,
     /// Empty unless the workload is a Deployment or a Rollout.
-    pub sets: Vec<ReplicaSet>,
+    pub replica_sets: Vec<ReplicaSet>,
     /// The `controller-revision-hash` of the current template of a StatefulSet or DaemonSet.
-    pub newest: Option<String>,
+    pub update_revision: Option<String>,
     /// The pods of a StatefulSet or DaemonSet that are not terminating.
     pub pods: Vec<PodView>,
 }
@@ -39,7 +39,7 @@ pub struct Scene {
 #[derive(Clone, Debug)]
 pub struct ReplicaSet(pub Value);
 
-impl Scene {
+impl WorkloadSnapshot {
     pub fn uid(&self) -> &str {
         self.workload["metadata"]["uid"].as_str().unwrap_or_default()
     }
@@ -48,20 +48,20 @@ impl Scene {
         self.workload["metadata"]["generation"].as_i64()
     }
 
-    pub(super) fn version(&self) -> &Value {
+    pub(super) fn resource_version(&self) -> &Value {
         &self.workload["metadata"]["resourceVersion"]
     }
 
     /// Whether the controller has observed the current generation.
     pub(super) fn is_observed(&self) -> bool {
         let status = &self.workload["status"];
-        let seen = status["observedGeneration"].as_i64().or_else(|| argo::observed(status));
+        let seen = status["observedGeneration"].as_i64().or_else(|| argo::observed_generation(status));
         seen.is_some() && seen >= self.workload["metadata"]["generation"].as_i64()
     }
 
     /// Whether the controller counts every pod as updated. Its cache may lag, so an earlier release would replace the
     /// pods.
-    pub(super) fn is_taken_up(&self) -> bool {
+    pub(super) fn are_pods_updated(&self) -> bool {
         let number = |field: &str| self.workload["status"][field].as_i64().unwrap_or(0);
         let (updated, all) = match self.kind {
             WorkloadKind::DaemonSet => ("updatedNumberScheduled", "currentNumberScheduled"),
@@ -95,7 +95,7 @@ impl Scene {
             WorkloadKind::Deployment | WorkloadKind::Rollout => self.workload["spec"]["paused"] == true,
             WorkloadKind::StatefulSet => {
                 self.strategy()["type"] == "OnDelete"
-                    || self.strategy()["rollingUpdate"]["partition"].as_i64() == Some(NO_ORDINAL)
+                    || self.strategy()["rollingUpdate"]["partition"].as_i64() == Some(HOLD_PARTITION)
             }
             WorkloadKind::DaemonSet => self.strategy()["type"] == "OnDelete",
             WorkloadKind::ReplicaSet | WorkloadKind::Job => true,
@@ -107,14 +107,14 @@ impl Scene {
         let partition = |strategy: &Value| strategy["rollingUpdate"]["partition"].as_i64();
         match self.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => self.is_held(),
-            WorkloadKind::StatefulSet => partition(self.strategy()) == Some(NO_ORDINAL),
+            WorkloadKind::StatefulSet => partition(self.strategy()) == Some(HOLD_PARTITION),
             WorkloadKind::DaemonSet => self.is_held() && adoption.strategy["type"] != "OnDelete",
             WorkloadKind::ReplicaSet | WorkloadKind::Job => false,
         }
     }
 
     /// The current strategy without the hold. Other changes made to it in the meantime are kept.
-    pub(super) fn freed(&self, adoption: &Adoption) -> Value {
+    pub(super) fn strategy_without_hold(&self, adoption: &Adoption) -> Value {
         let (mut strategy, before) = (self.strategy().clone(), &adoption.strategy);
         if self.kind == WorkloadKind::DaemonSet {
             strategy["type"] = before["type"].clone();
@@ -124,12 +124,12 @@ impl Scene {
         } else {
             strategy["rollingUpdate"]["partition"] = before["rollingUpdate"]["partition"].clone();
         }
-        without_nothing(strategy)
+        without_empty_fields(strategy)
     }
 
     /// The field that holds the workload, if its manifest sets it too. Applying that manifest would release the
     /// workload.
-    pub fn field_of_manifest(&self) -> Option<&'static str> {
+    pub fn hold_field_in_manifest(&self) -> Option<&'static str> {
         let field = match self.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => "spec.paused",
             WorkloadKind::StatefulSet => "spec.updateStrategy.rollingUpdate.partition",
@@ -139,33 +139,33 @@ impl Scene {
         let meta = &self.workload["metadata"];
         let applied = meta["annotations"][LAST_APPLIED].as_str();
         let applied = applied.and_then(|text| serde_json::from_str::<Value>(text).ok());
-        let is_applied = applied.is_some_and(|manifest| has(&manifest, field, ""));
+        let is_applied = applied.is_some_and(|manifest| has_field(&manifest, field, ""));
         let owners = meta["managedFields"].as_array().into_iter().flatten();
         let mut owners = owners.filter(|owner| owner["operation"] == "Apply");
-        (is_applied || owners.any(|owner| has(&owner["fieldsV1"], field, "f:"))).then_some(field)
+        (is_applied || owners.any(|owner| has_field(&owner["fieldsV1"], field, "f:"))).then_some(field)
     }
 
-    pub fn template(&self) -> Option<Template> {
-        Template::of(&self.workload)
+    pub fn template(&self) -> Option<TemplateResources> {
+        TemplateResources::of(&self.workload)
     }
 
-    pub(super) fn rest(&self, touched: &BTreeMap<String, Block>) -> String {
-        rest(&self.workload["spec"]["template"], touched)
+    pub(super) fn template_digest(&self, touched: &BTreeMap<String, ResourceBlock>) -> String {
+        template_digest(&self.workload["spec"]["template"], touched)
     }
 
     /// ReplicaSets with desired or existing pods.
-    pub(super) fn alive(&self) -> impl Iterator<Item = &ReplicaSet> {
-        self.sets.iter().filter(|set| set.has_pods())
+    pub(super) fn active_replica_sets(&self) -> impl Iterator<Item = &ReplicaSet> {
+        self.replica_sets.iter().filter(|set| set.has_pods())
     }
 
     /// The ReplicaSet that has the pods, or else the newest one.
-    pub(super) fn current(&self) -> Option<&ReplicaSet> {
-        self.alive().next().or_else(|| self.sets.iter().max_by_key(|set| set.revision()))
+    pub(super) fn current_replica_set(&self) -> Option<&ReplicaSet> {
+        self.active_replica_sets().next().or_else(|| self.replica_sets.iter().max_by_key(|set| set.revision()))
     }
 
     /// Pods that are labeled with an older revision.
-    pub(super) fn outdated(&self) -> impl Iterator<Item = &PodView> {
-        self.pods.iter().filter(|pod| pod.template_hash.as_deref() != self.newest.as_deref())
+    pub(super) fn outdated_pods(&self) -> impl Iterator<Item = &PodView> {
+        self.pods.iter().filter(|pod| pod.template_hash.as_deref() != self.update_revision.as_deref())
     }
 }
 
@@ -188,16 +188,29 @@ impl ReplicaSet {
     }
 
     /// Whether it has this template, which makes it the Deployment's current ReplicaSet.
-    pub(super) fn is_of(&self, template: &Template, rest_of_it: &str, touched: &BTreeMap<String, Block>) -> bool {
-        self.differs_in_blocks_only(rest_of_it, touched) && self.has_blocks_of(template, touched)
+    pub(super) fn has_template(
+        &self,
+        template: &TemplateResources,
+        rest_of_it: &str,
+        touched: &BTreeMap<String, ResourceBlock>,
+    ) -> bool {
+        self.differs_only_in_resources(rest_of_it, touched) && self.has_resources_of(template, touched)
     }
 
-    pub(super) fn differs_in_blocks_only(&self, rest_of_it: &str, touched: &BTreeMap<String, Block>) -> bool {
-        rest(&self.0["spec"]["template"], touched) == rest_of_it
+    pub(super) fn differs_only_in_resources(
+        &self,
+        rest_of_it: &str,
+        touched: &BTreeMap<String, ResourceBlock>,
+    ) -> bool {
+        template_digest(&self.0["spec"]["template"], touched) == rest_of_it
     }
 
-    pub(super) fn has_blocks_of(&self, template: &Template, touched: &BTreeMap<String, Block>) -> bool {
-        let own = Template::of(&self.0);
+    pub(super) fn has_resources_of(
+        &self,
+        template: &TemplateResources,
+        touched: &BTreeMap<String, ResourceBlock>,
+    ) -> bool {
+        let own = TemplateResources::of(&self.0);
         let same = |name: &String| match (own.as_ref().and_then(|own| own.get(name)), template.get(name)) {
             (Some(own), Some(block)) => own.is_same(block),
             _ => false,
@@ -207,13 +220,13 @@ impl ReplicaSet {
 }
 
 /// Whether `object` has the dotted path `field`, with `prefix` before each key.
-fn has(object: &Value, field: &str, prefix: &str) -> bool {
+fn has_field(object: &Value, field: &str, prefix: &str) -> bool {
     let found = field.split('.').try_fold(object, |object, key| object.get(format!("{prefix}{key}")));
     found.is_some_and(|value| !value.is_null())
 }
 
 /// A template without the resources of these containers, and without the label that the Deployment controller adds.
-pub(super) fn without_blocks(template: &Value, touched: &BTreeMap<String, Block>) -> Value {
+pub(super) fn without_resources(template: &Value, touched: &BTreeMap<String, ResourceBlock>) -> Value {
     let mut rest = template.clone();
     if let Some(labels) = rest.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(HASH);
@@ -228,14 +241,18 @@ pub(super) fn without_blocks(template: &Value, touched: &BTreeMap<String, Block>
     rest
 }
 
-/// A digest of [`without_blocks`] that ignores empty fields.
-pub(super) fn rest(template: &Value, touched: &BTreeMap<String, Block>) -> String {
-    digest(without_nothing(without_blocks(template, touched)))
+/// A digest of [`without_resources`] that ignores empty fields.
+pub(super) fn template_digest(template: &Value, touched: &BTreeMap<String, ResourceBlock>) -> String {
+    digest(without_empty_fields(without_resources(template, touched)))
 }
 
-/// A digest of [`without_blocks`] that changes whenever the workload's controller would see a change.
-pub(super) fn exact_rest(kind: WorkloadKind, template: &Value, touched: &BTreeMap<String, Block>) -> String {
-    let mut rest = without_blocks(template, touched);
+/// A digest of [`without_resources`] that changes whenever the workload's controller would see a change.
+pub(super) fn exact_template_digest(
+    kind: WorkloadKind,
+    template: &Value,
+    touched: &BTreeMap<String, ResourceBlock>,
+) -> String {
+    let mut rest = without_resources(template, touched);
     // Some API server versions write `creationTimestamp: null`.
     if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("creationTimestamp");
@@ -253,7 +270,7 @@ fn digest(mut value: Value) -> String {
 }
 
 /// Removes null and empty fields.
-fn without_nothing(value: Value) -> Value {
+fn without_empty_fields(value: Value) -> Value {
     let says = |value: &Value| match value {
         Value::Null => false,
         Value::Array(items) => !items.is_empty(),
@@ -262,7 +279,7 @@ fn without_nothing(value: Value) -> Value {
     };
     match value {
         Value::Object(fields) => {
-            let fields = fields.into_iter().map(|(key, value)| (key, without_nothing(value)));
+            let fields = fields.into_iter().map(|(key, value)| (key, without_empty_fields(value)));
             // Sorted, so that the digest does not depend on the server's key order.
             let fields = fields.filter(|(_, value)| says(value)).collect::<BTreeMap<_, _>>();
             Value::Object(fields.into_iter().collect())

@@ -6,25 +6,25 @@
 use std::collections::BTreeMap;
 
 use super::decimal::Decimal;
-use super::evaluator::Rules;
-use super::expected::Group;
-use super::sample::{Measured, PodSample, Standing};
+use super::evaluator::EvaluatorRules;
+use super::expected::AnalysisGroup;
+use super::sample::{PodSample, SampleClass, SampleValue};
 use crate::core::pod::PodUid;
 
 /// Margin over the baseline when there is no control group. It is wide because load varies with the time of day, and
 /// exceeding it is only inconclusive.
-const MARGIN_ALONE: Decimal = Decimal::percent(30);
+const MARGIN_WITHOUT_CONTROL: Decimal = Decimal::percent(30);
 
 /// Above this ratio, throttling is saturated and uninformative: halving the limit of a busy loop moved the ratio by
 /// less than the noise, while CPU usage halved exactly.
-const SATURATED: Decimal = Decimal::percent(60);
+const SATURATION_RATIO: Decimal = Decimal::percent(60);
 
 /// The samples of one measurement, and baseline samples of the same pods from before the run's first write.
 #[derive(Clone, Copy, Debug)]
-pub struct Evidence<'a> {
+pub struct ComparisonSamples<'a> {
     /// Canary and control.
-    pub now: &'a [PodSample],
-    pub past: &'a [PodSample],
+    pub current: &'a [PodSample],
+    pub baseline: &'a [PodSample],
 }
 
 /// Whether a pod fails.
@@ -39,12 +39,12 @@ pub enum Fails {
 
 /// A canary pod compared with its cutoff.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Judged<'a> {
+pub struct JudgedPod<'a> {
     pub sample: &'a PodSample,
     /// The pod's baseline.
-    pub past: Option<&'a Measured>,
+    pub baseline: Option<&'a SampleValue>,
     /// The pod fails above this cutoff.
-    pub line: Decimal,
+    pub cutoff: Decimal,
     pub fails: Fails,
     /// The pod uses all of a new limit that is below its previous usage.
     pub capped: bool,
@@ -52,7 +52,7 @@ pub struct Judged<'a> {
 
 /// Statistics of the control group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Control {
+pub struct ControlStats {
     /// Mean of the measured control pods; `None` without a usable control group.
     pub mean: Option<Decimal>,
     /// Mean change since the baseline, over control pods measured both times.
@@ -63,63 +63,69 @@ pub struct Control {
 
 /// The comparison of canary and control pods in one measurement.
 pub struct Comparison<'a> {
-    pub rules: &'a Rules,
-    pub control: Control,
+    pub rules: &'a EvaluatorRules,
+    pub control: ControlStats,
     /// Canary pods that are expected to have a value.
-    pub judged: Vec<Judged<'a>>,
-    past: BTreeMap<&'a PodUid, &'a Measured>,
+    pub judged: Vec<JudgedPod<'a>>,
+    baselines: BTreeMap<&'a PodUid, &'a SampleValue>,
 }
 
 impl<'a> Comparison<'a> {
-    pub fn new(rules: &'a Rules, evidence: Evidence<'a>) -> Self {
-        let past = evidence.past.iter().filter_map(|sample| Some((&sample.uid, sample.state.measured()?)));
-        let past = past.collect::<BTreeMap<_, _>>();
-        let control = if rules.margin.is_some() { Control::of(evidence.now, &past) } else { Control::default() };
-        let mut comparison = Self { rules, control, judged: Vec::new(), past };
+    pub fn new(rules: &'a EvaluatorRules, evidence: ComparisonSamples<'a>) -> Self {
+        let baselines = evidence.baseline.iter().filter_map(|sample| Some((&sample.uid, sample.state.measured()?)));
+        let baselines = baselines.collect::<BTreeMap<_, _>>();
+        let control = if rules.margin.is_some() {
+            ControlStats::of(evidence.current, &baselines)
+        } else {
+            ControlStats::default()
+        };
+        let mut comparison = Self { rules, control, judged: Vec::new(), baselines };
         comparison.judged = evidence
-            .now
+            .current
             .iter()
-            .filter(|sample| sample.group == Group::Canary && sample.state.standing() != Standing::Left)
+            .filter(|sample| sample.group == AnalysisGroup::Canary && sample.state.class() != SampleClass::Excluded)
             .map(|sample| comparison.judge(sample))
             .collect();
         comparison
     }
 
-    fn judge(&self, sample: &'a PodSample) -> Judged<'a> {
-        let past = self.past.get(&sample.uid).copied();
-        let line = self.line(past.map(|past| past.value));
-        let fails = match (sample.state.measured(), sample.state.standing()) {
-            (Some(now), _) if self.is_saturated(past.map(|past| past.value)) => {
-                return self.judge_by_usage(sample, now, past, line);
+    fn judge(&self, sample: &'a PodSample) -> JudgedPod<'a> {
+        let baseline = self.baselines.get(&sample.uid).copied();
+        let cutoff = self.cutoff(baseline.map(|baseline| baseline.value));
+        let fails = match (sample.state.measured(), sample.state.class()) {
+            (Some(now), _) if self.is_saturated(baseline.map(|baseline| baseline.value)) => {
+                return self.judge_by_usage(sample, now, baseline, cutoff);
             }
-            (Some(now), _) if now.value > line => self.confidence(),
-            (Some(_), _) | (None, Standing::Idle | Standing::Left | Standing::Measured) => Fails::No,
-            (None, Standing::Unknown) if sample.at_least.is_some_and(|least| least > line) => self.confidence(),
-            (None, Standing::Unknown) if self.rules.greatest.is_some_and(|most| most <= line) => Fails::No,
-            (None, Standing::Unknown) => Fails::Perhaps,
+            (Some(now), _) if now.value > cutoff => self.result_above_cutoff(),
+            (Some(_), _) | (None, SampleClass::Idle | SampleClass::Excluded | SampleClass::Measured) => Fails::No,
+            (None, SampleClass::Unknown) if sample.at_least.is_some_and(|least| least > cutoff) => {
+                self.result_above_cutoff()
+            }
+            (None, SampleClass::Unknown) if self.rules.upper_bound.is_some_and(|most| most <= cutoff) => Fails::No,
+            (None, SampleClass::Unknown) => Fails::Perhaps,
         };
-        Judged { sample, past, line, fails, capped: false }
+        JudgedPod { sample, baseline, cutoff, fails, capped: false }
     }
 
     /// The cutoff for a pod with this baseline.
-    pub fn line(&self, past: Option<Decimal>) -> Decimal {
-        let Rules { threshold, margin: Some(margin), .. } = *self.rules else { return self.rules.threshold };
+    pub fn cutoff(&self, past: Option<Decimal>) -> Decimal {
+        let EvaluatorRules { threshold, margin: Some(margin), .. } = *self.rules else { return self.rules.threshold };
         let above_control = self.control.mean.map(|mean| mean.plus(margin));
         let above_past = match (past, self.control.mean, self.control.drift) {
             (Some(past), Some(_), Some(drift)) => Some(past.plus(drift).plus(margin)),
-            (Some(past), None, _) => Some(past.plus(MARGIN_ALONE.max(margin))),
+            (Some(past), None, _) => Some(past.plus(MARGIN_WITHOUT_CONTROL.max(margin))),
             (None, _, _) | (Some(_), Some(_), None) => None,
         };
         [above_control, above_past].into_iter().flatten().fold(threshold, Decimal::max)
     }
 
     /// The result for a pod above its cutoff. Relative rules need a control group for a definite failure.
-    pub const fn confidence(&self) -> Fails {
+    pub const fn result_above_cutoff(&self) -> Fails {
         if self.rules.margin.is_some() && self.control.mean.is_none() { Fails::Perhaps } else { Fails::Yes }
     }
 
     pub fn is_saturated(&self, past: Option<Decimal>) -> bool {
-        self.rules.saturates && [self.control.mean, past].into_iter().flatten().any(|value| value > SATURATED)
+        self.rules.saturates && [self.control.mean, past].into_iter().flatten().any(|value| value > SATURATION_RATIO)
     }
 
     /// Judges a saturated pod. The new limit is the cause if the pod uses all of it, that is clearly less than before,
@@ -127,24 +133,24 @@ impl<'a> Comparison<'a> {
     fn judge_by_usage(
         &self,
         sample: &'a PodSample,
-        now: &Measured,
-        past: Option<&'a Measured>,
-        line: Decimal,
-    ) -> Judged<'a> {
-        let before = past.and_then(|past| past.usage);
+        now: &SampleValue,
+        baseline: Option<&'a SampleValue>,
+        cutoff: Decimal,
+    ) -> JudgedPod<'a> {
+        let before = baseline.and_then(|baseline| baseline.usage);
         let (fails, capped) = match (now.usage, now.limit, before) {
             (Some(usage), Some(limit), Some(before)) => {
                 let capped = is_capped(usage, limit, before);
-                (if capped { self.usage_confidence() } else { Fails::No }, capped)
+                (if capped { self.result_when_capped() } else { Fails::No }, capped)
             }
             _ if now.value > self.rules.threshold => (Fails::Perhaps, false),
             _ => (Fails::No, false),
         };
-        Judged { sample, past, line, fails, capped }
+        JudgedPod { sample, baseline, cutoff, fails, capped }
     }
 
     /// A capped pod fails only if the control group's usage stayed within 10 % of its baseline.
-    pub fn usage_confidence(&self) -> Fails {
+    pub fn result_when_capped(&self) -> Fails {
         match self.control.usage {
             Some((now, before)) if now * 10 >= before * 9 && now * 10 <= before * 11 => Fails::Yes,
             Some(_) | None => Fails::Perhaps,
@@ -153,7 +159,7 @@ impl<'a> Comparison<'a> {
 
     /// Current and baseline CPU usage of the canary pods measured both times, in millicores.
     pub fn canary_usage(&self) -> Option<(u64, u64)> {
-        paired_usage(self.judged.iter().filter_map(|pod| Some((pod.sample.state.measured()?, pod.past?))))
+        paired_usage(self.judged.iter().filter_map(|pod| Some((pod.sample.state.measured()?, pod.baseline?))))
     }
 
     /// Whether both groups use less than 70 % of their baseline CPU, through contention or lower load. The absence of
@@ -165,8 +171,8 @@ impl<'a> Comparison<'a> {
 
     /// Whether the control group crossed the threshold and rose by more than the margin, which points to a cause other
     /// than the resize.
-    pub fn everybody_moved(&self) -> bool {
-        let Control { mean: Some(mean), drift: Some(drift), .. } = self.control else { return false };
+    pub fn control_crossed_threshold(&self) -> bool {
+        let ControlStats { mean: Some(mean), drift: Some(drift), .. } = self.control else { return false };
         let threshold = self.rules.threshold;
         mean > threshold && mean.minus(drift) <= threshold && self.rules.margin.is_some_and(|margin| drift > margin)
     }
@@ -177,19 +183,20 @@ pub fn is_capped(usage: u64, limit: u64, before: u64) -> bool {
     usage * 10 >= limit * 9 && usage * 10 <= before * 8
 }
 
-fn paired_usage<'a>(pairs: impl Iterator<Item = (&'a Measured, &'a Measured)>) -> Option<(u64, u64)> {
+fn paired_usage<'a>(pairs: impl Iterator<Item = (&'a SampleValue, &'a SampleValue)>) -> Option<(u64, u64)> {
     pairs
         .filter_map(|(now, past)| Some((now.usage?, past.usage?)))
         .fold(None, |sum, (now, past)| sum.map_or(Some((now, past)), |(a, b)| Some((a + now, b + past))))
 }
 
-impl Control {
+impl ControlStats {
     /// Requires values for at least half of the expected control pods; fewer are not representative.
-    fn of(now: &[PodSample], past: &BTreeMap<&PodUid, &Measured>) -> Self {
-        let control = || now.iter().filter(|sample| sample.group == Group::Control);
-        let unknown = control().filter(|sample| sample.state.standing() == Standing::Unknown).count();
-        let known =
-            control().filter(|sample| matches!(sample.state.standing(), Standing::Measured | Standing::Idle)).count();
+    fn of(now: &[PodSample], past: &BTreeMap<&PodUid, &SampleValue>) -> Self {
+        let control = || now.iter().filter(|sample| sample.group == AnalysisGroup::Control);
+        let unknown = control().filter(|sample| sample.state.class() == SampleClass::Unknown).count();
+        let known = control()
+            .filter(|sample| matches!(sample.state.class(), SampleClass::Measured | SampleClass::Idle))
+            .count();
         if known < unknown {
             return Self::default();
         }

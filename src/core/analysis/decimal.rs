@@ -31,7 +31,7 @@ impl Decimal {
         Self(percent as i64 * (ONE / 100))
     }
 
-    pub fn whole(n: u64) -> Self {
+    pub fn from_integer(n: u64) -> Self {
         Self(i64::try_from(u128::from(n) * u128::from(ONE.unsigned_abs())).unwrap_or(i64::MAX))
     }
 
@@ -144,7 +144,7 @@ impl<'de> Deserialize<'de> for Decimal {
             }
 
             fn visit_u64<E: serde::de::Error>(self, value: u64) -> Result<Decimal, E> {
-                Ok(Decimal::whole(value))
+                Ok(Decimal::from_integer(value))
             }
 
             fn visit_i64<E: serde::de::Error>(self, value: i64) -> Result<Decimal, E> {

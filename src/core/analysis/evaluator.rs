@@ -7,15 +7,15 @@ use jiff::Timestamp;
 
 use super::decimal::Decimal;
 use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, promql, restarts};
-use super::expected::{Expected, ExpectedContainer, ExpectedPod, Group};
-use super::policy::{AnalysisPolicy, Chosen};
-use super::sample::{PodSample, State};
-use super::selector::Selector;
-use super::series::Answer;
-use super::window::{Indexed, Readings, Window};
+use super::expected::{AnalysisGroup, ExpectedContainer, ExpectedPod, ExpectedPods};
+use super::policy::{AnalysisPolicy, EvaluatorSpec};
+use super::sample::{PodSample, SampleState};
+use super::selector::SeriesSelector;
+use super::series::QueryResult;
+use super::window::{ContainerSeries, SeriesIndex, Window};
 
 /// The registry of evaluators: name and constructor.
-const KNOWN: &[(&str, Make)] = &[
+const REGISTRY: &[(&str, EvaluatorConstructor)] = &[
     (cpu_throttling::NAME, cpu_throttling::make),
     (cpu_pressure::NAME, cpu_pressure::make),
     (memory_headroom::NAME, memory_headroom::make),
@@ -23,14 +23,14 @@ const KNOWN: &[(&str, Make)] = &[
     (promql::NAME, promql::make),
 ];
 
-type Make = fn(&AnalysisPolicy, &Chosen) -> Vec<Box<dyn Evaluator>>;
+type EvaluatorConstructor = fn(&AnalysisPolicy, &EvaluatorSpec) -> Vec<Box<dyn Evaluator>>;
 
 /// The values accepted by `--analyze`.
-pub const NAMES: [&str; KNOWN.len()] = {
-    let mut names = [""; KNOWN.len()];
+pub const NAMES: [&str; REGISTRY.len()] = {
+    let mut names = [""; REGISTRY.len()];
     let mut i = 0;
     while i < names.len() {
-        names[i] = KNOWN[i].0;
+        names[i] = REGISTRY[i].0;
         i += 1;
     }
     names
@@ -38,35 +38,35 @@ pub const NAMES: [&str; KNOWN.len()] = {
 
 /// How samples become a verdict.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Rules {
+pub struct EvaluatorRules {
     /// A pod can fail only strictly above this value.
     pub threshold: Decimal,
     /// Required distance above the control group and the baseline; `None` uses the threshold alone.
     pub margin: Option<Decimal>,
     /// Lower and upper bounds of the metric, if any.
-    pub least: Option<Decimal>,
-    pub greatest: Option<Decimal>,
+    pub lower_bound: Option<Decimal>,
+    pub upper_bound: Option<Decimal>,
     /// The metric saturates above 0.6, where CPU usage is judged instead.
     pub saturates: bool,
     /// A pass requires at least one pod under load.
-    pub needs_work: bool,
+    pub requires_load: bool,
     /// Number of non-overlapping windows that must fail.
-    pub looks: u8,
+    pub required_failures: u8,
     /// Fail on `value < threshold`. Samples are negated before they are judged.
     pub below: bool,
 }
 
-impl Rules {
+impl EvaluatorRules {
     /// Rules with only a threshold, no bounds, and the policy's number of windows.
     pub fn absolute(threshold: Decimal, policy: &AnalysisPolicy) -> Self {
         Self {
             threshold,
             margin: None,
-            least: None,
-            greatest: None,
+            lower_bound: None,
+            upper_bound: None,
             saturates: false,
-            needs_work: false,
-            looks: policy.looks,
+            requires_load: false,
+            required_failures: policy.looks,
             below: false,
         }
     }
@@ -74,14 +74,14 @@ impl Rules {
 
 /// The `PromQL` queries of one evaluator at one evaluation time.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Question {
+pub struct QuerySet {
     pub evaluator: String,
     /// Evaluation time (`time=`).
     pub at: Timestamp,
     /// Empty if the evaluator needs only pod status.
     pub queries: Vec<String>,
     /// The queries fetch the baseline from before the run's first write.
-    pub past: bool,
+    pub is_baseline: bool,
 }
 
 /// One signal that the analysis judges.
@@ -91,15 +91,15 @@ pub trait Evaluator: Send + Sync {
 
     /// The queries, whose results are merged; empty if pod status is enough. Their length does not depend on the number
     /// of pods.
-    fn queries(&self, selector: &Selector<'_>) -> Vec<String>;
+    fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String>;
 
-    fn rules(&self) -> Rules;
+    fn rules(&self) -> EvaluatorRules;
 
     /// One container's sample.
-    fn sample(&self, container: &ExpectedContainer, readings: &Readings<'_>, window: &Window) -> State;
+    fn sample(&self, container: &ExpectedContainer, readings: &ContainerSeries<'_>, window: &Window) -> SampleState;
 
     /// One pod's sample. By default, containers are sampled separately and combined.
-    fn pod_sample(&self, pod: &ExpectedPod, indexed: &Indexed<'_>, window: &Window) -> PodSample {
+    fn pod_sample(&self, pod: &ExpectedPod, indexed: &SeriesIndex<'_>, window: &Window) -> PodSample {
         let containers = pod
             .containers
             .iter()
@@ -108,7 +108,7 @@ pub trait Evaluator: Send + Sync {
     }
 
     /// Notes for the user that do not affect the verdict.
-    fn remarks(&self, _expected: &Expected, _indexed: &Indexed<'_>) -> Vec<String> {
+    fn remarks(&self, _expected: &ExpectedPods, _indexed: &SeriesIndex<'_>) -> Vec<String> {
         Vec::new()
     }
 
@@ -120,24 +120,29 @@ pub trait Evaluator: Send + Sync {
 
 /// The evaluators that a policy selects, in order.
 pub fn evaluators(policy: &AnalysisPolicy) -> Vec<Box<dyn Evaluator>> {
-    let make = |chosen: &Chosen| {
-        let known = KNOWN.iter().find(|(name, _)| *name == chosen.name);
+    let make = |chosen: &EvaluatorSpec| {
+        let known = REGISTRY.iter().find(|(name, _)| *name == chosen.name);
         known.map(|(_, make)| make(policy, chosen)).unwrap_or_default()
     };
     policy.evaluators.iter().flat_map(make).collect()
 }
 
 /// One sample for each expected pod, canary pods first.
-pub fn read(evaluator: &dyn Evaluator, expected: &Expected, answer: &Answer, window: &Window) -> Vec<PodSample> {
-    let indexed = Indexed::new(answer);
+pub fn read_samples(
+    evaluator: &dyn Evaluator,
+    expected: &ExpectedPods,
+    answer: &QueryResult,
+    window: &Window,
+) -> Vec<PodSample> {
+    let indexed = SeriesIndex::new(answer);
     expected
         .pods
         .iter()
-        .filter(|pod| pod.group == Group::Canary || !pod.gone)
+        .filter(|pod| pod.group == AnalysisGroup::Canary || !pod.gone)
         .map(|pod| {
             if pod.gone {
                 let (uid, name, container) = (pod.uid.clone(), pod.name.clone(), "".into());
-                return PodSample { uid, name, group: pod.group, container, state: State::Gone, at_least: None };
+                return PodSample { uid, name, group: pod.group, container, state: SampleState::Gone, at_least: None };
             }
             evaluator.pod_sample(pod, &indexed, window)
         })

@@ -12,7 +12,7 @@ use crate::core::workload::WorkloadRef;
 /// A pod's group in the comparison.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Group {
+pub enum AnalysisGroup {
     /// Resized by this run.
     Canary,
     /// Not changed by this run.
@@ -26,7 +26,7 @@ pub enum CpuLimit {
     None,
     Millicores(u64),
     /// Limited by pod-level `spec.resources`; the container's share is unknown.
-    OfThePod,
+    PodLevel,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ pub struct ExpectedContainer {
 pub struct ExpectedPod {
     pub uid: PodUid,
     pub name: Box<str>,
-    pub group: Group,
+    pub group: AnalysisGroup,
     /// Deleted, terminating, finished, or replaced by a pod of the same name.
     pub gone: bool,
     /// Only the containers in the recommendation: a busy sidecar must not mask a throttled container, and an unchanged
@@ -55,37 +55,37 @@ pub struct ExpectedPod {
 
 /// All pods that a query result is read for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Expected {
+pub struct ExpectedPods {
     pub workload: WorkloadRef,
     pub pods: Vec<ExpectedPod>,
 }
 
 /// What the run recorded about a canary pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Canary<'a> {
+pub struct CanaryPod<'a> {
     pub name: &'a str,
     /// Restart counts from before the first resize.
-    pub before: &'a Restarts,
+    pub restarts_before: &'a Restarts,
     /// Restarts caused by the run's resizes.
-    pub explained: &'a Restarts,
+    pub resize_restarts: &'a Restarts,
 }
 
-impl Expected {
+impl ExpectedPods {
     /// `canary` and `control` select from `pods`, the last observed pods of the workload. `targeted` names the
     /// containers in the recommendation.
     pub fn new<'a>(
         workload: &WorkloadRef,
         targeted: &BTreeSet<Box<str>>,
-        canary: &BTreeMap<&'a PodUid, Canary<'a>>,
+        canary: &BTreeMap<&'a PodUid, CanaryPod<'a>>,
         control: &BTreeSet<&'a PodUid>,
         pods: &BTreeMap<PodUid, PodView>,
     ) -> Self {
         let canaries = canary.iter().map(|(uid, known)| match pods.get(*uid) {
-            Some(view) => expected_pod(view, Group::Canary, targeted, Some(*known)),
+            Some(view) => expected_pod(view, AnalysisGroup::Canary, targeted, Some(*known)),
             None => ExpectedPod {
                 uid: (*uid).clone(),
                 name: known.name.into(),
-                group: Group::Canary,
+                group: AnalysisGroup::Canary,
                 gone: true,
                 containers: BTreeMap::new(),
             },
@@ -94,16 +94,21 @@ impl Expected {
             .iter()
             .filter(|uid| !canary.contains_key(**uid))
             .filter_map(|uid| pods.get(*uid))
-            .map(|view| expected_pod(view, Group::Control, targeted, None));
+            .map(|view| expected_pod(view, AnalysisGroup::Control, targeted, None));
         Self { workload: workload.clone(), pods: canaries.chain(controls).collect() }
     }
 
-    pub fn of(&self, group: Group) -> impl Iterator<Item = &ExpectedPod> {
+    pub fn in_group(&self, group: AnalysisGroup) -> impl Iterator<Item = &ExpectedPod> {
         self.pods.iter().filter(move |pod| pod.group == group)
     }
 }
 
-fn expected_pod(view: &PodView, group: Group, targeted: &BTreeSet<Box<str>>, known: Option<Canary<'_>>) -> ExpectedPod {
+fn expected_pod(
+    view: &PodView,
+    group: AnalysisGroup,
+    targeted: &BTreeSet<Box<str>>,
+    known: Option<CanaryPod<'_>>,
+) -> ExpectedPod {
     let containers = view
         .containers
         .iter()
@@ -112,7 +117,7 @@ fn expected_pod(view: &PodView, group: Group, targeted: &BTreeSet<Box<str>>, kno
             let actual = container.actual.unwrap_or(container.desired);
             let cpu_limit = match actual.limits.cpu {
                 Some(limit) => CpuLimit::Millicores(limit.get()),
-                None if view.own.limits.cpu.is_some() => CpuLimit::OfThePod,
+                None if view.pod_level.limits.cpu.is_some() => CpuLimit::PodLevel,
                 None => CpuLimit::None,
             };
             let (running, started) = match container.state {
@@ -123,7 +128,10 @@ fn expected_pod(view: &PodView, group: Group, targeted: &BTreeSet<Box<str>>, kno
             };
             let count = |restarts: &Restarts| restarts.get(&**name).copied().unwrap_or(0);
             let restarts = known.map_or(0, |known| {
-                container.restart_count.saturating_sub(count(known.before)).saturating_sub(count(known.explained))
+                container
+                    .restart_count
+                    .saturating_sub(count(known.restarts_before))
+                    .saturating_sub(count(known.resize_restarts))
             });
             let memory_limit = actual.limits.memory.map(crate::core::quantity::Bytes::get);
             ((&**name).into(), ExpectedContainer { cpu_limit, memory_limit, started, running, restarts })

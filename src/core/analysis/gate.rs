@@ -16,7 +16,7 @@ use crate::core::time::after;
 /// Timing of the metrics server, measured in preflight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Server {
+pub struct ServerTiming {
     /// S: the observed scrape interval.
     #[serde(with = "crate::core::policy::duration_text")]
     pub interval: Duration,
@@ -36,7 +36,7 @@ pub enum Unsettled {
 /// The settle gate of a step.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Gate {
+pub struct SettleGate {
     /// When the gate opens if nothing changes; `None` while a pod is unsettled.
     pub opens: Option<Timestamp>,
     /// The pod that the gate waits for longest, with the reason if it is unsettled.
@@ -44,12 +44,12 @@ pub struct Gate {
 }
 
 /// The settle time: lookback + collection lag + scrape interval + clock skew.
-pub fn length(policy: &AnalysisPolicy, server: &Server) -> Duration {
+pub fn settle_time(policy: &AnalysisPolicy, server: &ServerTiming) -> Duration {
     [policy.collection_lag, server.interval, server.skew].into_iter().fold(policy.lookback, Duration::saturating_add)
 }
 
 /// When the pod settled. `at_target` is the time since which it has been continuously at target.
-pub fn settled(
+pub fn settled_since(
     view: &PodView,
     targeted: &BTreeSet<Box<str>>,
     at_target: Option<Timestamp>,
@@ -70,8 +70,8 @@ pub fn settled(
     Ok(since.max(view.ready_since.ok_or(Unsettled::NotReady)?))
 }
 
-impl Gate {
-    /// Builds the gate from each pod's name and [`settled`] result. Without pods, the gate is open.
+impl SettleGate {
+    /// Builds the gate from each pod's name and [`settled_since`] result. Without pods, the gate is open.
     pub fn new(pods: impl IntoIterator<Item = (Box<str>, Result<Timestamp, Unsettled>)>, length: Duration) -> Self {
         let mut latest: Option<(Box<str>, Timestamp)> = None;
         for (name, settled) in pods {
@@ -116,25 +116,26 @@ mod tests {
 
     #[test]
     fn settle_time_is_window_plus_lag_interval_and_skew() {
-        let server = Server { interval: Duration::from_secs(15), skew: Duration::from_secs(2) };
-        let length = length(&AnalysisPolicy::default(), &server);
+        let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::from_secs(2) };
+        let length = settle_time(&AnalysisPolicy::default(), &server);
         assert_eq!(length, Duration::from_secs(300 + 30 + 15 + 2));
-        let gate = Gate::new([("a".into(), Ok(at(100))), ("b".into(), Ok(at(130)))], length);
-        assert_eq!(gate, Gate { opens: Some(at(477)), last: Some(("b".into(), None)) });
+        let gate = SettleGate::new([("a".into(), Ok(at(100))), ("b".into(), Ok(at(130)))], length);
+        assert_eq!(gate, SettleGate { opens: Some(at(477)), last: Some(("b".into(), None)) });
         assert!(!gate.is_open(at(476)));
         assert!(gate.is_open(at(477)));
     }
 
     #[test]
     fn a_restart_or_readiness_change_resets_the_gate() {
-        assert_eq!(settled(&pod(0, 0), &targeted(), Some(at(100))), Ok(at(100)));
-        assert_eq!(settled(&pod(150, 0), &targeted(), Some(at(100))), Ok(at(150)));
-        assert_eq!(settled(&pod(150, 160), &targeted(), Some(at(100))), Ok(at(160)));
+        assert_eq!(settled_since(&pod(0, 0), &targeted(), Some(at(100))), Ok(at(100)));
+        assert_eq!(settled_since(&pod(150, 0), &targeted(), Some(at(100))), Ok(at(150)));
+        assert_eq!(settled_since(&pod(150, 160), &targeted(), Some(at(100))), Ok(at(160)));
     }
 
     #[test]
     fn a_pod_not_at_target_keeps_the_gate_closed() {
-        let gate = Gate::new([("a".into(), Ok(at(1))), ("b".into(), Err(Unsettled::NotAtTarget))], Duration::ZERO);
+        let gate =
+            SettleGate::new([("a".into(), Ok(at(1))), ("b".into(), Err(Unsettled::NotAtTarget))], Duration::ZERO);
         assert_eq!(gate.opens, None);
         assert!(!gate.is_open(Timestamp::MAX));
         assert_eq!(gate.last, Some(("b".into(), Some(Unsettled::NotAtTarget))));
@@ -144,10 +145,10 @@ mod tests {
     fn a_crash_loop_that_is_at_target_is_not_settled() {
         let mut view = pod(0, 0);
         view.containers.get_mut("app").unwrap().state = ContainerState::Waiting { reason: "CrashLoopBackOff".into() };
-        assert_eq!(settled(&view, &targeted(), Some(at(1))), Err(Unsettled::NotRunning));
+        assert_eq!(settled_since(&view, &targeted(), Some(at(1))), Err(Unsettled::NotRunning));
         view = pod(0, 0);
         view.ready_since = None;
-        assert_eq!(settled(&view, &targeted(), Some(at(1))), Err(Unsettled::NotReady));
+        assert_eq!(settled_since(&view, &targeted(), Some(at(1))), Err(Unsettled::NotReady));
     }
 
     #[test]
@@ -155,6 +156,6 @@ mod tests {
         let mut view = pod(0, 0);
         view.containers.get_mut("sidecar").unwrap().state =
             ContainerState::Running { since: Some(at(500)), ready: true };
-        assert_eq!(settled(&view, &targeted(), Some(at(100))), Ok(at(100)));
+        assert_eq!(settled_since(&view, &targeted(), Some(at(100))), Ok(at(100)));
     }
 }

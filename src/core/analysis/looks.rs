@@ -11,12 +11,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::evaluator::{Evaluator, Question};
-use super::gate::{Gate, Server, length};
-use super::look::{Look, Outcome};
+use super::evaluator::{Evaluator, QuerySet};
+use super::gate::{ServerTiming, SettleGate, settle_time};
+use super::look::{Measurement, MeasurementOutcome};
 use super::policy::{AnalysisPolicy, OnInconclusive};
-use super::selector::Selector;
-use super::verdict::{Verdict, Why};
+use super::selector::SeriesSelector;
+use super::verdict::{InconclusiveReason, Verdict};
 use crate::core::backoff::Backoff;
 use crate::core::time::{after, elapsed};
 
@@ -27,7 +27,7 @@ pub const MAX_ERRORS: u32 = 4;
 const QUERY_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::MAX };
 
 /// Minimum interval after an inconclusive measurement.
-const LEAST_REPEAT: Duration = Duration::from_secs(10);
+const MIN_REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The analysis state of one step. Rebuilt by replaying the recorded measurements and resumes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -36,9 +36,10 @@ pub struct AnalysisState {
     /// When the step's pause ended.
     pub began: Timestamp,
     /// Measurements that changed the state, oldest first.
-    pub looks: Vec<Look>,
+    #[serde(rename = "looks")]
+    pub measurements: Vec<Measurement>,
     /// By evaluator.
-    pub progress: BTreeMap<String, Progress>,
+    pub progress: BTreeMap<String, EvaluatorState>,
     /// Time of the first measurement, where the timeout starts.
     pub open_since: Option<Timestamp>,
     /// Consecutive errors.
@@ -50,17 +51,18 @@ pub struct AnalysisState {
 /// The state of one evaluator.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Progress {
+pub struct EvaluatorState {
     /// End times of the non-overlapping failed windows since the last pass.
     pub failed: Vec<Timestamp>,
-    pub settled: Option<Settled>,
+    pub settled: Option<EvaluatorResult>,
     /// Set if the last measurement was inconclusive or an error.
-    pub doubt: Option<Doubt>,
+    #[serde(rename = "doubt")]
+    pub undecided: Option<UndecidedReason>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Settled {
+pub enum EvaluatorResult {
     Passed,
     Skipped,
     Failed,
@@ -69,45 +71,48 @@ pub enum Settled {
 /// Why the last measurement gave no pass or fail.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Doubt {
-    Inconclusive(Why),
+pub enum UndecidedReason {
+    Inconclusive(InconclusiveReason),
     Error(String),
     /// A permanent error, such as an invalid query or a missing permission.
-    Lasting(String),
+    #[serde(rename = "lasting")]
+    PermanentError(String),
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for UndecidedReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Inconclusive(why) => why.fmt(f),
-            Self::Error(message) | Self::Lasting(message) => write!(f, "query failed: {message}"),
+            Self::Error(message) | Self::PermanentError(message) => write!(f, "query failed: {message}"),
         }
     }
 }
 
 /// The next action of the analysis.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Next {
+pub enum AnalysisAction {
     /// Wait until `until`, or until the pods change if it is `None`.
     Wait {
         until: Option<Timestamp>,
-        why: Waiting,
+        why: AnalysisWait,
     },
     /// Query these evaluators, by index in the policy's list.
-    Ask(Vec<usize>),
-    Conclude(Decision),
+    Query(Vec<usize>),
+    Conclude(AnalysisDecision),
 }
 
 /// What the analysis is waiting for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "for", rename_all_fields = "camelCase")]
-pub enum Waiting {
+pub enum AnalysisWait {
     /// The settle gate, and the pod it waits for longest.
     Gate { pod: Option<Box<str>> },
     /// A second window that does not overlap the failed one.
-    SecondLook { evaluator: String },
+    #[serde(rename = "SecondLook")]
+    Confirmation { evaluator: String },
     /// The interval after an inconclusive measurement.
-    AnotherLook { evaluator: String, why: String },
+    #[serde(rename = "AnotherLook")]
+    Remeasure { evaluator: String, why: String },
     /// The backoff after an error.
     Retry { errors: u32, message: String },
 }
@@ -115,7 +120,7 @@ pub enum Waiting {
 /// The result of the analysis.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "decision", rename_all_fields = "camelCase")]
-pub enum Decision {
+pub enum AnalysisDecision {
     /// Every evaluator passed or did not apply; `skipped` names the latter.
     Pass { skipped: Vec<String> },
     /// Enough windows failed: roll back and deny the revision.
@@ -126,7 +131,7 @@ pub enum Decision {
 
 impl AnalysisState {
     pub const fn new(began: Timestamp) -> Self {
-        Self { began, looks: Vec::new(), progress: BTreeMap::new(), open_since: None, errors: 0, last_at: None }
+        Self { began, measurements: Vec::new(), progress: BTreeMap::new(), open_since: None, errors: 0, last_at: None }
     }
 
     /// Handles a resume or takeover: keeps the measurements, and resets the timeout and the error count.
@@ -136,35 +141,37 @@ impl AnalysisState {
         self.errors = 0;
         self.last_at = None;
         for progress in self.progress.values_mut() {
-            progress.doubt = None;
+            progress.undecided = None;
         }
     }
 
     /// Whether the measurement should be recorded. Repeats of the same error or inconclusive reason are not.
-    pub fn is_news(&self, look: &Look) -> bool {
-        let last = self.progress.get(&look.evaluator).and_then(|progress| progress.doubt.as_ref());
-        match &look.outcome {
-            Outcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => true,
-            Outcome::Judged(Verdict::Inconclusive { why }) => {
-                !matches!(last, Some(Doubt::Inconclusive(said)) if std::mem::discriminant(said) == std::mem::discriminant(why))
+    pub fn should_record(&self, measurement: &Measurement) -> bool {
+        let last = self.progress.get(&measurement.evaluator).and_then(|progress| progress.undecided.as_ref());
+        match &measurement.outcome {
+            MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => true,
+            MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
+                !matches!(last, Some(UndecidedReason::Inconclusive(output)) if std::mem::discriminant(output) == std::mem::discriminant(why))
             }
-            Outcome::Error { .. } => !matches!(last, Some(Doubt::Error(_) | Doubt::Lasting(_))),
+            MeasurementOutcome::Error { .. } => {
+                !matches!(last, Some(UndecidedReason::Error(_) | UndecidedReason::PermanentError(_)))
+            }
         }
     }
 
     /// Applies one round of measurements, one per queried evaluator.
-    pub fn looked(&mut self, policy: &AnalysisPolicy, evaluators: &[Box<dyn Evaluator>], round: Vec<Look>) {
+    pub fn apply_round(&mut self, policy: &AnalysisPolicy, evaluators: &[Box<dyn Evaluator>], round: Vec<Measurement>) {
         let mut errors = false;
-        for look in round {
-            let needed = evaluators.iter().find(|evaluator| evaluator.name() == look.evaluator);
-            let needed = needed.map_or(policy.looks, |evaluator| evaluator.rules().looks);
-            errors |= matches!(look.outcome, Outcome::Error { .. });
-            self.open_since = self.open_since.or(Some(look.at));
-            self.last_at = self.last_at.max(Some(look.at));
-            let news = self.is_news(&look);
-            self.progress.entry(look.evaluator.clone()).or_default().take(&look, needed);
+        for measurement in round {
+            let needed = evaluators.iter().find(|evaluator| evaluator.name() == measurement.evaluator);
+            let needed = needed.map_or(policy.looks, |evaluator| evaluator.rules().required_failures);
+            errors |= matches!(measurement.outcome, MeasurementOutcome::Error { .. });
+            self.open_since = self.open_since.or(Some(measurement.at));
+            self.last_at = self.last_at.max(Some(measurement.at));
+            let news = self.should_record(&measurement);
+            self.progress.entry(measurement.evaluator.clone()).or_default().apply(&measurement, needed);
             if news {
-                self.looks.push(look);
+                self.measurements.push(measurement);
             }
         }
         self.errors = if errors { self.errors + 1 } else { 0 };
@@ -175,68 +182,78 @@ impl AnalysisState {
         &self,
         policy: &AnalysisPolicy,
         evaluators: &[Box<dyn Evaluator>],
-        server: &Server,
-        gate: &Gate,
+        server: &ServerTiming,
+        gate: &SettleGate,
         now: Timestamp,
-    ) -> Next {
+    ) -> AnalysisAction {
         let names = evaluators.iter().map(|evaluator| evaluator.name()).collect::<Vec<_>>();
         let settled = |name: &String| self.progress.get(name).and_then(|progress| progress.settled);
-        if let Some(evaluator) = names.iter().find(|name| settled(name) == Some(Settled::Failed)) {
-            return Next::Conclude(Decision::Fail { evaluator: evaluator.clone() });
+        if let Some(evaluator) = names.iter().find(|name| settled(name) == Some(EvaluatorResult::Failed)) {
+            return AnalysisAction::Conclude(AnalysisDecision::Fail { evaluator: evaluator.clone() });
         }
         let open = names.iter().enumerate().filter(|(_, name)| settled(name).is_none()).collect::<Vec<_>>();
         if open.is_empty() {
-            let skipped = names.iter().filter(|name| settled(name) == Some(Settled::Skipped)).cloned().collect();
-            return Next::Conclude(Decision::Pass { skipped });
+            let skipped =
+                names.iter().filter(|name| settled(name) == Some(EvaluatorResult::Skipped)).cloned().collect();
+            return AnalysisAction::Conclude(AnalysisDecision::Pass { skipped });
         }
-        if let Some((name, doubt @ Doubt::Lasting(_))) = self.doubt(&open) {
-            return Next::Conclude(self.inconclusive(policy, name, doubt.to_string()));
+        if let Some((name, doubt @ UndecidedReason::PermanentError(_))) = self.worst_undecided(&open) {
+            return AnalysisAction::Conclude(self.inconclusive(policy, name, doubt.to_string()));
         }
-        if let Some((name, Doubt::Error(message))) = self.doubt(&open)
+        if let Some((name, UndecidedReason::Error(message))) = self.worst_undecided(&open)
             && self.errors >= MAX_ERRORS
         {
             let why = format!("query failed {MAX_ERRORS} times in a row: {message}");
-            return Next::Conclude(self.inconclusive(policy, name, why));
+            return AnalysisAction::Conclude(self.inconclusive(policy, name, why));
         }
         if let Some(last) = self.last_at
             && self.errors > 0
         {
             let retry = after(last, QUERY_BACKOFF.delay(self.errors - 1));
             if now < retry {
-                let message = self.doubt(&open).map(|(_, doubt)| doubt.to_string()).unwrap_or_default();
-                return Next::Wait { until: Some(retry), why: Waiting::Retry { errors: self.errors, message } };
+                let message = self.worst_undecided(&open).map(|(_, doubt)| doubt.to_string()).unwrap_or_default();
+                return AnalysisAction::Wait {
+                    until: Some(retry),
+                    why: AnalysisWait::Retry { errors: self.errors, message },
+                };
             }
         }
         if !gate.is_open(now) {
-            return self.shut(policy, server, gate, &open, now);
+            return self.next_while_closed(policy, server, gate, &open, now);
         }
-        self.open(policy, server, &open, now)
+        self.next_while_open(policy, server, &open, now)
     }
 
     /// The next action while the gate is closed: wait, or time out if the pods never settle.
-    fn shut(
+    fn next_while_closed(
         &self,
         policy: &AnalysisPolicy,
-        server: &Server,
-        gate: &Gate,
+        server: &ServerTiming,
+        gate: &SettleGate,
         open: &[(usize, &String)],
         now: Timestamp,
-    ) -> Next {
+    ) -> AnalysisAction {
         let deadline = self.deadline(policy, server, open);
         let pod = gate.last.as_ref().map(|(pod, _)| pod.clone());
         if now >= deadline {
             let name = open.first().map(|(_, name)| (*name).clone()).unwrap_or_default();
             let pod = pod.unwrap_or_default();
             let why = format!("timed out waiting for pod {pod} to settle: it must stay at target, running and ready");
-            return Next::Conclude(self.inconclusive(policy, &name, why));
+            return AnalysisAction::Conclude(self.inconclusive(policy, &name, why));
         }
         let until = Some(gate.opens.map_or(deadline, |opens| opens.min(deadline)));
-        Next::Wait { until, why: Waiting::Gate { pod } }
+        AnalysisAction::Wait { until, why: AnalysisWait::Gate { pod } }
     }
 
-    fn open(&self, policy: &AnalysisPolicy, server: &Server, open: &[(usize, &String)], now: Timestamp) -> Next {
+    fn next_while_open(
+        &self,
+        policy: &AnalysisPolicy,
+        server: &ServerTiming,
+        open: &[(usize, &String)],
+        now: Timestamp,
+    ) -> AnalysisAction {
         let mut due = Vec::new();
-        let mut earliest: Option<(Timestamp, Waiting)> = None;
+        let mut earliest: Option<(Timestamp, AnalysisWait)> = None;
         for (place, name) in open {
             let (at, why) = self.due(policy, server, name);
             if now >= at {
@@ -249,43 +266,45 @@ impl AnalysisState {
         let asked = self.last_at.is_some() && self.open_since.is_some();
         if asked
             && now >= deadline
-            && let Some((name, doubt)) = self.doubt(open)
+            && let Some((name, doubt)) = self.worst_undecided(open)
         {
-            return Next::Conclude(self.inconclusive(policy, name, doubt.to_string()));
+            return AnalysisAction::Conclude(self.inconclusive(policy, name, doubt.to_string()));
         }
         match earliest {
-            Some((until, why)) if due.is_empty() => Next::Wait { until: Some(until), why },
-            Some(_) | None => Next::Ask(due),
+            Some((until, why)) if due.is_empty() => AnalysisAction::Wait { until: Some(until), why },
+            Some(_) | None => AnalysisAction::Query(due),
         }
     }
 
     /// When this evaluator's next measurement is due.
-    fn due(&self, policy: &AnalysisPolicy, server: &Server, name: &str) -> (Timestamp, Waiting) {
+    fn due(&self, policy: &AnalysisPolicy, server: &ServerTiming, name: &str) -> (Timestamp, AnalysisWait) {
         let progress = self.progress.get(name);
         let second = progress.and_then(|progress| progress.failed.last()).map(|failed| after(*failed, policy.lookback));
-        let doubt = progress.and_then(|progress| progress.doubt.as_ref());
+        let doubt = progress.and_then(|progress| progress.undecided.as_ref());
         // Wait a full window after a value above the threshold that cannot be compared. Frequent retries would
         // eventually pass on noise.
         let pace = match doubt {
-            Some(Doubt::Inconclusive(Why::NoControl { .. } | Why::EverybodyMoved)) => policy.lookback,
-            Some(_) | None => server.interval.max(LEAST_REPEAT),
+            Some(UndecidedReason::Inconclusive(
+                InconclusiveReason::NoControl { .. } | InconclusiveReason::ControlAlsoRose,
+            )) => policy.lookback,
+            Some(_) | None => server.interval.max(MIN_REPEAT_INTERVAL),
         };
         let repeat = self.last_at.map(|last| after(last, pace));
         match (second, repeat.filter(|_| doubt.is_some())) {
             (Some(second), repeat) if repeat.is_none_or(|repeat| repeat <= second) => {
-                (second, Waiting::SecondLook { evaluator: name.to_owned() })
+                (second, AnalysisWait::Confirmation { evaluator: name.to_owned() })
             }
             (_, Some(repeat)) => {
-                let why = doubt.map(Doubt::to_string).unwrap_or_default();
-                (repeat, Waiting::AnotherLook { evaluator: name.to_owned(), why })
+                let why = doubt.map(UndecidedReason::to_string).unwrap_or_default();
+                (repeat, AnalysisWait::Remeasure { evaluator: name.to_owned(), why })
             }
-            (_, None) => (Timestamp::MIN, Waiting::Gate { pod: None }),
+            (_, None) => (Timestamp::MIN, AnalysisWait::Gate { pod: None }),
         }
     }
 
     /// The deadline: the timeout counts from when the first measurement, or a confirming one, became possible.
-    fn deadline(&self, policy: &AnalysisPolicy, server: &Server, open: &[(usize, &String)]) -> Timestamp {
-        let start = self.open_since.unwrap_or_else(|| after(self.began, length(policy, server)));
+    fn deadline(&self, policy: &AnalysisPolicy, server: &ServerTiming, open: &[(usize, &String)]) -> Timestamp {
+        let start = self.open_since.unwrap_or_else(|| after(self.began, settle_time(policy, server)));
         let second = open
             .iter()
             .filter_map(|(_, name)| self.progress.get(*name)?.failed.last())
@@ -294,18 +313,18 @@ impl AnalysisState {
     }
 
     /// The worst problem among undecided evaluators: permanent error, then transient error, then inconclusive.
-    fn doubt<'a>(&'a self, open: &[(usize, &'a String)]) -> Option<(&'a String, &'a Doubt)> {
-        let doubts = open.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.doubt.as_ref()?)));
-        doubts.min_by_key(|(_, doubt)| match doubt {
-            Doubt::Lasting(_) => 0,
-            Doubt::Error(_) => 1,
-            Doubt::Inconclusive(_) => 2,
+    fn worst_undecided<'a>(&'a self, open: &[(usize, &'a String)]) -> Option<(&'a String, &'a UndecidedReason)> {
+        let warnings = open.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.undecided.as_ref()?)));
+        warnings.min_by_key(|(_, doubt)| match doubt {
+            UndecidedReason::PermanentError(_) => 0,
+            UndecidedReason::Error(_) => 1,
+            UndecidedReason::Inconclusive(_) => 2,
         })
     }
 
     #[expect(clippy::unused_self, reason = "a method like the other decision steps")]
-    fn inconclusive(&self, policy: &AnalysisPolicy, evaluator: &str, why: String) -> Decision {
-        Decision::Inconclusive { evaluator: evaluator.to_owned(), why, action: policy.on_inconclusive }
+    fn inconclusive(&self, policy: &AnalysisPolicy, evaluator: &str, why: String) -> AnalysisDecision {
+        AnalysisDecision::Inconclusive { evaluator: evaluator.to_owned(), why, action: policy.on_inconclusive }
     }
 
     /// How long the analysis has been running.
@@ -314,47 +333,54 @@ impl AnalysisState {
     }
 }
 
-impl Progress {
-    fn take(&mut self, look: &Look, needed: u8) {
-        self.doubt = None;
-        match &look.outcome {
+impl EvaluatorState {
+    fn apply(&mut self, measurement: &Measurement, needed: u8) {
+        self.undecided = None;
+        match &measurement.outcome {
             // Earlier failures did not repeat, so they were noise.
-            Outcome::Judged(Verdict::Pass) => {
+            MeasurementOutcome::Judged(Verdict::Pass) => {
                 self.failed.clear();
-                self.settled = Some(Settled::Passed);
+                self.settled = Some(EvaluatorResult::Passed);
             }
-            Outcome::Judged(Verdict::Skipped) => self.settled = Some(Settled::Skipped),
-            Outcome::Judged(Verdict::Fail) => {
-                let disjoint = self.failed.last().is_none_or(|last| elapsed(*last, look.at) >= look.lookback);
+            MeasurementOutcome::Judged(Verdict::Skipped) => self.settled = Some(EvaluatorResult::Skipped),
+            MeasurementOutcome::Judged(Verdict::Fail) => {
+                let disjoint =
+                    self.failed.last().is_none_or(|last| elapsed(*last, measurement.at) >= measurement.lookback);
                 if disjoint {
-                    self.failed.push(look.at);
+                    self.failed.push(measurement.at);
                 }
                 if self.failed.len() >= usize::from(needed) {
-                    self.settled = Some(Settled::Failed);
+                    self.settled = Some(EvaluatorResult::Failed);
                 }
             }
-            Outcome::Judged(Verdict::Inconclusive { why }) => self.doubt = Some(Doubt::Inconclusive(why.clone())),
-            Outcome::Error { message, lasting: false } => self.doubt = Some(Doubt::Error(message.clone())),
-            Outcome::Error { message, lasting: true } => self.doubt = Some(Doubt::Lasting(message.clone())),
+            MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
+                self.undecided = Some(UndecidedReason::Inconclusive(why.clone()))
+            }
+            MeasurementOutcome::Error { message, permanent: false } => {
+                self.undecided = Some(UndecidedReason::Error(message.clone()))
+            }
+            MeasurementOutcome::Error { message, permanent: true } => {
+                self.undecided = Some(UndecidedReason::PermanentError(message.clone()))
+            }
         }
     }
 }
 
 /// The queries of one round: a current set per selected evaluator, and a baseline set if its rules are relative.
 /// Evaluators that read only pod status get an empty set.
-pub fn questions(
+pub fn build_queries(
     evaluators: &[Box<dyn Evaluator>],
     asked: &[usize],
-    selector: &Selector<'_>,
+    selector: &SeriesSelector<'_>,
     now: Timestamp,
     before: Option<Timestamp>,
-) -> Vec<Question> {
+) -> Vec<QuerySet> {
     let mut out = Vec::new();
     for evaluator in asked.iter().filter_map(|place| evaluators.get(*place)) {
         let queries = evaluator.queries(selector);
-        let question = Question { evaluator: evaluator.name(), at: now, queries, past: false };
+        let question = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false };
         if let Some(before) = before.filter(|_| evaluator.rules().margin.is_some() && !question.queries.is_empty()) {
-            out.push(Question { at: before, past: true, ..question.clone() });
+            out.push(QuerySet { at: before, is_baseline: true, ..question.clone() });
         }
         out.push(question);
     }

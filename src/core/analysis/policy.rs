@@ -26,7 +26,7 @@ pub enum Aggregation {
 /// What canary pods are compared with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum ControlChoice {
+pub enum ControlMode {
     /// The pods that the run has not resized, and each canary pod's baseline.
     #[default]
     Auto,
@@ -49,50 +49,53 @@ pub enum OnInconclusive {
 
 /// An evaluator name with an optional threshold: `memory-headroom` or `memory-headroom:0.9`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Chosen {
+pub struct EvaluatorSpec {
     pub name: String,
     pub threshold: Option<Decimal>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum ChosenError {
+pub enum EvaluatorSpecError {
     #[error("unknown evaluator {name:?}; valid evaluators: {known}")]
     Unknown { name: String, known: String },
     #[error("invalid threshold for {name}: {source}")]
     Threshold { name: String, source: super::decimal::DecimalError },
 }
 
-impl FromStr for Chosen {
-    type Err = ChosenError;
+impl FromStr for EvaluatorSpec {
+    type Err = EvaluatorSpecError;
 
-    fn from_str(text: &str) -> Result<Self, ChosenError> {
+    fn from_str(text: &str) -> Result<Self, EvaluatorSpecError> {
         let (name, threshold) = text.split_once(':').map_or((text, None), |(name, rest)| (name, Some(rest)));
         let name = name.trim();
         if !super::evaluator::NAMES.contains(&name) {
-            return Err(ChosenError::Unknown { name: name.to_owned(), known: super::evaluator::NAMES.join(", ") });
+            return Err(EvaluatorSpecError::Unknown {
+                name: name.to_owned(),
+                known: super::evaluator::NAMES.join(", "),
+            });
         }
         let threshold = threshold
             .map(|text| text.trim().parse())
             .transpose()
-            .map_err(|source| ChosenError::Threshold { name: name.to_owned(), source })?;
+            .map_err(|source| EvaluatorSpecError::Threshold { name: name.to_owned(), source })?;
         Ok(Self { name: name.to_owned(), threshold })
     }
 }
 
-impl fmt::Display for Chosen {
+impl fmt::Display for EvaluatorSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
         self.threshold.map_or(Ok(()), |threshold| write!(f, ":{threshold}"))
     }
 }
 
-impl Serialize for Chosen {
+impl Serialize for EvaluatorSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Chosen {
+impl<'de> Deserialize<'de> for EvaluatorSpec {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
@@ -120,7 +123,7 @@ pub struct PromqlCheck {
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AnalysisPolicy {
     /// Empty disables the analysis.
-    pub evaluators: Vec<Chosen>,
+    pub evaluators: Vec<EvaluatorSpec>,
     /// W: the measurement window.
     #[serde(with = "duration_text")]
     pub lookback: Duration,
@@ -135,7 +138,7 @@ pub struct AnalysisPolicy {
     pub aggregation: Aggregation,
     /// For `PercentageOfPods`.
     pub percent: u8,
-    pub control: ControlChoice,
+    pub control: ControlMode,
     /// Number of non-overlapping windows that must fail.
     pub looks: u8,
     pub on_inconclusive: OnInconclusive,
@@ -156,7 +159,7 @@ impl Default for AnalysisPolicy {
             margin: None,
             aggregation: Aggregation::AnyPod,
             percent: 20,
-            control: ControlChoice::Auto,
+            control: ControlMode::Auto,
             looks: 2,
             on_inconclusive: OnInconclusive::Hold,
             analysis_timeout: Duration::from_mins(10),
@@ -172,12 +175,12 @@ impl AnalysisPolicy {
         *self == Self::default()
     }
 
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         !self.evaluators.is_empty()
     }
 
     /// The first validation error, if any.
-    pub fn complaint(&self) -> Option<String> {
+    pub fn validation_error(&self) -> Option<String> {
         let chosen = |name: &str| self.evaluators.iter().find(|chosen| chosen.name == name);
         if self.percent == 0 || self.percent > 100 {
             return Some("percent: must be between 1 and 100".to_owned());
@@ -188,8 +191,8 @@ impl AnalysisPolicy {
         if self.lookback < Duration::from_secs(1) {
             return Some("lookback: must be at least 1s".to_owned());
         }
-        if let Some(complaint) = self.prometheus.label_names.complaint() {
-            return Some(format!("labelNames: {complaint}"));
+        if let Some(diagnostic) = self.prometheus.label_names.validation_error() {
+            return Some(format!("labelNames: {diagnostic}"));
         }
         let promql = chosen(super::evaluators::promql::NAME)?;
         if self.promql.is_empty() {
@@ -214,7 +217,7 @@ impl AnalysisPolicy {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AnalysisPatch {
-    pub evaluators: Option<Vec<Chosen>>,
+    pub evaluators: Option<Vec<EvaluatorSpec>>,
     #[serde(with = "duration_text::option")]
     pub lookback: Option<Duration>,
     #[serde(with = "duration_text::option")]
@@ -223,7 +226,7 @@ pub struct AnalysisPatch {
     pub margin: Option<Decimal>,
     pub aggregation: Option<Aggregation>,
     pub percent: Option<u8>,
-    pub control: Option<ControlChoice>,
+    pub control: Option<ControlMode>,
     pub looks: Option<u8>,
     pub on_inconclusive: Option<OnInconclusive>,
     #[serde(with = "duration_text::option")]
@@ -235,7 +238,7 @@ pub struct AnalysisPatch {
 
 impl AnalysisPatch {
     /// Applies this patch to `policy`.
-    pub fn over(&self, policy: AnalysisPolicy) -> AnalysisPolicy {
+    pub fn apply_to(&self, policy: AnalysisPolicy) -> AnalysisPolicy {
         AnalysisPolicy {
             evaluators: self.evaluators.clone().unwrap_or(policy.evaluators),
             lookback: self.lookback.unwrap_or(policy.lookback),
@@ -263,7 +266,7 @@ mod tests {
         let text =
             r#"{"evaluators":["cpu-throttling","memory-headroom:0.9"],"threshold":"30%","lookback":"2m","percent":10}"#;
         let patch: AnalysisPatch = serde_json::from_str(text).unwrap();
-        let got = patch.over(AnalysisPolicy::default());
+        let got = patch.apply_to(AnalysisPolicy::default());
         assert_eq!(got.evaluators[1].threshold, Some("0.9".parse().unwrap()));
         assert_eq!((got.threshold, got.percent), (Decimal::percent(30), 10));
         assert_eq!(got.lookback, Duration::from_mins(2));
@@ -274,7 +277,7 @@ mod tests {
 
     #[test]
     fn an_unknown_evaluator_is_named() {
-        let error = "cpu-throtling".parse::<Chosen>().unwrap_err().to_string();
+        let error = "cpu-throtling".parse::<EvaluatorSpec>().unwrap_err().to_string();
         assert!(error.starts_with("unknown evaluator \"cpu-throtling\"; valid evaluators: cpu-throttling,"), "{error}");
     }
 

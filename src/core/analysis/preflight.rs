@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::evaluator::{Evaluator, read};
-use super::expected::Expected;
-use super::gate::Server;
+use super::evaluator::{Evaluator, read_samples};
+use super::expected::ExpectedPods;
+use super::gate::ServerTiming;
 use super::policy::AnalysisPolicy;
-use super::sample::State;
-use super::series::{Answer, Series};
+use super::sample::SampleState;
+use super::series::{QueryResult, Series};
 use super::window::Window;
 
 /// The largest clock skew that is tolerated.
@@ -19,8 +19,8 @@ const MAX_SKEW: Duration = Duration::from_secs(30);
 
 /// The measured server timing, and warnings for the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Preflight {
-    pub server: Server,
+pub struct MetricsPreflight {
+    pub server: ServerTiming,
     pub warnings: Vec<String>,
 }
 
@@ -33,10 +33,10 @@ pub fn window(policy: &AnalysisPolicy) -> Duration {
 pub fn preflight(
     policy: &AnalysisPolicy,
     evaluator: &dyn Evaluator,
-    expected: &Expected,
-    answer: &Answer,
+    expected: &ExpectedPods,
+    answer: &QueryResult,
     skew: Duration,
-) -> Result<Preflight, String> {
+) -> Result<MetricsPreflight, String> {
     if skew > MAX_SKEW {
         let apart = humantime::format_duration(Duration::from_secs(skew.as_secs()));
         return Err(format!("the Prometheus and local clocks are {apart} apart: synchronize them first"));
@@ -50,7 +50,7 @@ pub fn preflight(
         let total = there.len();
         warnings.push(format!("{name} applies to none of the {total} current pods"));
         let series = answer.series.iter().filter(|series| there.contains(&*series.labels.pod));
-        interval = middle_spacing(series).unwrap_or_default();
+        interval = median_interval(series).unwrap_or_default();
     }
     for metric in evaluator.metrics().iter().filter(|_| !pods.is_empty()) {
         let series = answer.series.iter().filter(|series| &*series.labels.metric == *metric);
@@ -68,7 +68,7 @@ pub fn preflight(
             let (total, missing) = (pods.len(), pods.len() - known);
             warnings.push(format!("Prometheus has no {metric} series for {missing} of {total} pods"));
         }
-        let Some(middle) = middle_spacing(series.into_iter()) else {
+        let Some(middle) = median_interval(series.into_iter()) else {
             let window = humantime::format_duration(window(policy));
             return Err(format!(
                 "every {metric} series has only one sample in {window}: the pods are too new, or the scrape interval is too long"
@@ -76,30 +76,30 @@ pub fn preflight(
         };
         interval = interval.max(middle);
     }
-    refuse_short_windows(policy, interval)?;
-    Ok(Preflight { server: Server { interval, skew }, warnings })
+    check_lookback(policy, interval)?;
+    Ok(MetricsPreflight { server: ServerTiming { interval, skew }, warnings })
 }
 
 /// The pods that the evaluator applies to. For example, a pod without a CPU limit has no period counter.
-fn applicable<'a>(policy: &AnalysisPolicy, evaluator: &dyn Evaluator, expected: &'a Expected) -> BTreeSet<&'a str> {
+fn applicable<'a>(policy: &AnalysisPolicy, evaluator: &dyn Evaluator, expected: &'a ExpectedPods) -> BTreeSet<&'a str> {
     let (lookback, lag) = (policy.lookback, policy.collection_lag);
     let whole = Window { end: Timestamp::MAX, lookback, interval: Duration::ZERO, lag };
-    let states = read(evaluator, expected, &Answer::default(), &whole);
-    let left = states.iter().filter(|sample| sample.state == State::NotApplicable).map(|sample| &sample.uid);
+    let states = read_samples(evaluator, expected, &QueryResult::default(), &whole);
+    let left = states.iter().filter(|sample| sample.state == SampleState::NotApplicable).map(|sample| &sample.uid);
     let left = left.collect::<BTreeSet<_>>();
     let asked = expected.pods.iter().filter(|pod| !pod.gone && !left.contains(&pod.uid));
     asked.map(|pod| &*pod.name).collect()
 }
 
 /// The median sample interval of the series.
-fn middle_spacing<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Duration> {
+fn median_interval<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Duration> {
     let mut spacings = series.filter_map(|series| series.trace.spacing_ms()).collect::<Vec<_>>();
     spacings.sort_unstable();
     spacings.get(spacings.len() / 2).copied().map(Duration::from_millis)
 }
 
 /// The lookback must span four scrapes and four kubelet refreshes.
-pub fn refuse_short_windows(policy: &AnalysisPolicy, interval: Duration) -> Result<(), String> {
+pub fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Result<(), String> {
     let (scrapes, readings) = (interval.saturating_mul(4), policy.collection_lag.saturating_mul(4));
     let least = scrapes.max(readings);
     if policy.lookback >= least {

@@ -5,14 +5,14 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::decimal::Decimal;
-use super::expected::Group;
+use super::expected::AnalysisGroup;
 use crate::core::pod::PodUid;
 
 /// The state of a container's sample. A pod has the state of its deciding container.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all_fields = "camelCase")]
-pub enum State {
-    Measured(Measured),
+pub enum SampleState {
+    Measured(SampleValue),
     /// Almost no load and no throttling. Counts as zero, but is no evidence for a pass.
     Idle,
     /// The server has no series for this container.
@@ -46,7 +46,7 @@ pub enum State {
 /// A value and its inputs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Measured {
+pub struct SampleValue {
     pub value: Decimal,
     /// Numerator and denominator, such as throttled and total periods. Both are 0 if the value is not a ratio.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -67,7 +67,7 @@ const fn is_zero(n: &u64) -> bool {
     *n == 0
 }
 
-impl Measured {
+impl SampleValue {
     /// A value that is not a ratio.
     pub fn plain(value: Decimal, samples: u32) -> Self {
         Self { value, samples, ..Self::default() }
@@ -76,28 +76,28 @@ impl Measured {
 
 /// How a state counts towards the verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum SampleClass {
     Measured,
     Idle,
     /// An expected value is missing.
     Unknown,
     /// No value is expected.
-    Left,
+    Excluded,
 }
 
-impl State {
-    pub const fn standing(&self) -> Standing {
+impl SampleState {
+    pub const fn class(&self) -> SampleClass {
         match self {
-            Self::Measured(_) => Standing::Measured,
-            Self::Idle => Standing::Idle,
-            Self::NotApplicable | Self::Gone => Standing::Left,
+            Self::Measured(_) => SampleClass::Measured,
+            Self::Idle => SampleClass::Idle,
+            Self::NotApplicable | Self::Gone => SampleClass::Excluded,
             Self::NoSeries
             | Self::NoNumerator
             | Self::Stale { .. }
             | Self::TooFewSamples { .. }
             | Self::TooFewPeriods { .. }
             | Self::Restarted
-            | Self::Ambiguous { .. } => Standing::Unknown,
+            | Self::Ambiguous { .. } => SampleClass::Unknown,
         }
     }
 
@@ -117,7 +117,7 @@ impl State {
         }
     }
 
-    pub const fn measured(&self) -> Option<&Measured> {
+    pub const fn measured(&self) -> Option<&SampleValue> {
         match self {
             Self::Measured(measured) => Some(measured),
             Self::Idle
@@ -134,10 +134,10 @@ impl State {
     }
 }
 
-impl fmt::Display for State {
+impl fmt::Display for SampleState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Measured(Measured { value, .. }) => write!(f, "{value:.2}"),
+            Self::Measured(SampleValue { value, .. }) => write!(f, "{value:.2}"),
             Self::Idle => f.write_str("idle"),
             Self::NoSeries => f.write_str("no series in Prometheus"),
             Self::NoNumerator => f.write_str("only one of the two metrics is ingested"),
@@ -159,11 +159,11 @@ impl fmt::Display for State {
 pub struct PodSample {
     pub uid: PodUid,
     pub name: Box<str>,
-    pub group: Group,
+    pub group: AnalysisGroup,
     /// The deciding container; empty if there is none.
     pub container: Box<str>,
     #[serde(flatten)]
-    pub state: State,
+    pub state: SampleState,
     /// A lower bound for an unknown pod: the highest value among its measured containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<Decimal>,
@@ -174,29 +174,29 @@ impl PodSample {
     pub fn of_containers(
         uid: PodUid,
         name: Box<str>,
-        group: Group,
-        containers: impl IntoIterator<Item = (Box<str>, State)>,
+        group: AnalysisGroup,
+        containers: impl IntoIterator<Item = (Box<str>, SampleState)>,
     ) -> Self {
-        let mut greatest: Option<(Box<str>, State, Decimal)> = None;
-        let mut unknown: Option<(Box<str>, State)> = None;
+        let mut greatest: Option<(Box<str>, SampleState, Decimal)> = None;
+        let mut unknown: Option<(Box<str>, SampleState)> = None;
         let mut idle: Option<Box<str>> = None;
         for (container, state) in containers {
-            match (state.standing(), state.measured().map(|measured| measured.value)) {
-                (Standing::Measured, Some(value)) => {
+            match (state.class(), state.measured().map(|measured| measured.value)) {
+                (SampleClass::Measured, Some(value)) => {
                     if greatest.as_ref().is_none_or(|(_, _, most)| value > *most) {
                         greatest = Some((container, state, value));
                     }
                 }
-                (Standing::Idle, _) => idle = idle.or(Some(container)),
-                (Standing::Unknown, _) => unknown = unknown.or(Some((container, state))),
-                (Standing::Left | Standing::Measured, _) => {}
+                (SampleClass::Idle, _) => idle = idle.or(Some(container)),
+                (SampleClass::Unknown, _) => unknown = unknown.or(Some((container, state))),
+                (SampleClass::Excluded | SampleClass::Measured, _) => {}
             }
         }
         let at_least = greatest.as_ref().filter(|_| unknown.is_some()).map(|(_, _, value)| *value);
         let (container, state) = unknown
             .or(greatest.map(|(container, state, _)| (container, state)))
-            .or(idle.map(|container| (container, State::Idle)))
-            .unwrap_or(("".into(), State::NotApplicable));
+            .or(idle.map(|container| (container, SampleState::Idle)))
+            .unwrap_or(("".into(), SampleState::NotApplicable));
         Self { uid, name, group, container, state, at_least }
     }
 }
@@ -205,32 +205,32 @@ impl PodSample {
 mod tests {
     use super::*;
 
-    fn of(list: &[(&str, State)]) -> PodSample {
+    fn of(list: &[(&str, SampleState)]) -> PodSample {
         let states = list.iter().map(|(name, state)| ((*name).into(), state.clone()));
-        PodSample::of_containers(PodUid::new("u"), "web-0".into(), Group::Canary, states)
+        PodSample::of_containers(PodUid::new("u"), "web-0".into(), AnalysisGroup::Canary, states)
     }
 
-    fn measured(hundredths: u32) -> State {
-        State::Measured(Measured::plain(Decimal::percent(hundredths), 10))
+    fn measured(hundredths: u32) -> SampleState {
+        SampleState::Measured(SampleValue::plain(Decimal::percent(hundredths), 10))
     }
 
     #[test]
     fn the_highest_container_value_decides() {
-        let sample = of(&[("app", measured(10)), ("proxy", measured(40)), ("log", State::Idle)]);
+        let sample = of(&[("app", measured(10)), ("proxy", measured(40)), ("log", SampleState::Idle)]);
         assert_eq!((&*sample.container, sample.state), ("proxy", measured(40)));
     }
 
     #[test]
     fn an_unknown_container_leaves_the_pod_unknown_with_a_floor() {
-        let sample = of(&[("app", measured(40)), ("proxy", State::NoSeries)]);
-        assert_eq!((sample.state, sample.at_least), (State::NoSeries, Some(Decimal::percent(40))));
+        let sample = of(&[("app", measured(40)), ("proxy", SampleState::NoSeries)]);
+        assert_eq!((sample.state, sample.at_least), (SampleState::NoSeries, Some(Decimal::percent(40))));
     }
 
     #[test]
     fn inapplicable_containers_are_ignored() {
-        assert_eq!(of(&[("app", measured(10)), ("log", State::NotApplicable)]).state, measured(10));
-        assert_eq!(of(&[("log", State::NotApplicable)]).state, State::NotApplicable);
-        assert_eq!(of(&[("log", State::NotApplicable), ("app", State::Idle)]).state, State::Idle);
+        assert_eq!(of(&[("app", measured(10)), ("log", SampleState::NotApplicable)]).state, measured(10));
+        assert_eq!(of(&[("log", SampleState::NotApplicable)]).state, SampleState::NotApplicable);
+        assert_eq!(of(&[("log", SampleState::NotApplicable), ("app", SampleState::Idle)]).state, SampleState::Idle);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::source::PrometheusSource;
 pub const REDACTED: &str = "REDACTED";
 
 /// Headers and query parameters known not to be secret, lowercased and without punctuation. All others are redacted.
-const PLAIN: &[&str] = &[
+const NON_SECRET_NAMES: &[&str] = &[
     "accept",
     "cluster",
     "dedup",
@@ -35,15 +35,15 @@ const PLAIN: &[&str] = &[
 ];
 
 /// The parts of a URL. Anything that could be a password is treated as one.
-struct Address<'a> {
+struct UrlParts<'a> {
     scheme: &'a str,
     user: Option<&'a str>,
     /// Host, port and path; `None` if they cannot be parsed.
-    place: Option<&'a str>,
+    host_and_path: Option<&'a str>,
     query: Option<&'a str>,
 }
 
-impl<'a> Address<'a> {
+impl<'a> UrlParts<'a> {
     fn of(url: &'a str) -> Self {
         let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
         let (rest, _) = rest.split_once('#').unwrap_or((rest, ""));
@@ -53,51 +53,51 @@ impl<'a> Address<'a> {
         let authority = place.split('/').next().unwrap_or_default();
         let port = authority.rsplit(']').next().and_then(|tail| tail.split_once(':')).map_or("", |(_, port)| port);
         let is_read = port.bytes().all(|byte| byte.is_ascii_digit());
-        Self { scheme, user, place: is_read.then_some(place), query }
+        Self { scheme, user, host_and_path: is_read.then_some(place), query }
     }
 
-    fn place(&self) -> String {
-        let place = self.place.unwrap_or("...");
+    fn host_and_path(&self) -> String {
+        let place = self.host_and_path.unwrap_or("...");
         if self.scheme.is_empty() { place.to_owned() } else { format!("{}://{place}", self.scheme) }
     }
 }
 
 /// A URL for display: scheme, host and path only.
-pub fn shown(url: &str) -> String {
-    Address::of(url).place()
+pub fn display_url(url: &str) -> String {
+    UrlParts::of(url).host_and_path()
 }
 
 /// The URL with [`REDACTED`] for its user info and for query values that may be tokens.
 fn redacted(url: &str) -> String {
-    let address = Address::of(url);
-    if address.place.is_none() {
+    let address = UrlParts::of(url);
+    if address.host_and_path.is_none() {
         return REDACTED.to_owned();
     }
-    let mut out = address.place();
+    let mut out = address.host_and_path();
     if address.user.is_some() {
         out = out.replacen("://", &format!("://{REDACTED}@"), 1);
     }
     let pairs = address.query.iter().flat_map(|query| query.split('&')).map(|pair| match pair.split_once('=') {
-        Some((name, value)) if is_plain(name) || value.is_empty() => pair.to_owned(),
+        Some((name, value)) if is_non_secret(name) || value.is_empty() => pair.to_owned(),
         Some((name, _)) => format!("{name}={REDACTED}"),
-        None if is_plain(pair) || pair.is_empty() => pair.to_owned(),
+        None if is_non_secret(pair) || pair.is_empty() => pair.to_owned(),
         None => REDACTED.to_owned(),
     });
     let pairs = pairs.collect::<Vec<_>>();
     if pairs.is_empty() { out } else { format!("{out}?{}", pairs.join("&")) }
 }
 
-fn is_plain(name: &str) -> bool {
+fn is_non_secret(name: &str) -> bool {
     let letters = name.replace("%5B%5D", "").replace("%5b%5d", "");
     let letters = letters.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
-    PLAIN.contains(&letters.as_str())
+    NON_SECRET_NAMES.contains(&letters.as_str())
 }
 
 impl PrometheusSource {
     /// The settings as stored and printed. File paths are kept; their contents are not read.
     pub fn redacted(&self) -> Self {
         let headers = self.headers.iter().map(|(name, value)| {
-            let value = if is_plain(name) || value.is_empty() { value.as_str() } else { REDACTED };
+            let value = if is_non_secret(name) || value.is_empty() { value.as_str() } else { REDACTED };
             (name.clone(), value.to_owned())
         });
         Self { url: self.url.as_deref().map(redacted), headers: headers.collect(), ..self.clone() }
@@ -114,18 +114,18 @@ impl PrometheusSource {
                 all.extend(value.split_once(' ').map(|(_, token)| token.to_owned()));
             }
         }
-        let address = Address::of(self.url.as_deref().unwrap_or_default());
+        let address = UrlParts::of(self.url.as_deref().unwrap_or_default());
         let user = address.user.into_iter().flat_map(|user| [Some(user), user.split_once(':').map(|(_, word)| word)]);
         all.extend(user.flatten().map(str::to_owned));
         let pairs = address.query.into_iter().flat_map(|query| query.split('&'));
-        let secret = pairs.filter(|pair| !is_plain(pair.split('=').next().unwrap_or_default()));
+        let secret = pairs.filter(|pair| !is_non_secret(pair.split('=').next().unwrap_or_default()));
         all.extend(secret.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value).to_owned()));
         all.retain(|text| text.len() > 2 && text != REDACTED);
         all
     }
 
     /// The warning for inline secrets, naming the flags that read them from files.
-    pub fn warning(&self) -> Option<String> {
+    pub fn inline_secret_warning(&self) -> Option<String> {
         let flags = self.redacted().flags("--prometheus-header-file NAME=FILE if the server accepts it as a header");
         let is_typed = *self != self.redacted();
         is_typed.then(|| {
@@ -135,14 +135,14 @@ impl PrometheusSource {
     }
 
     /// The flags that must supply the redacted secrets; empty if none is missing.
-    pub fn missing(&self) -> Vec<String> {
+    pub fn missing_secret_flags(&self) -> Vec<String> {
         self.flags("--prometheus-url with its full query string")
     }
 
     /// `for_query` is the hint for a secret in the URL's query, which no flag reads from a file.
     fn flags(&self, for_query: &str) -> Vec<String> {
         let mut flags = Vec::new();
-        let address = Address::of(self.url.as_deref().unwrap_or_default());
+        let address = UrlParts::of(self.url.as_deref().unwrap_or_default());
         if address.user == Some(REDACTED) || self.url.as_deref() == Some(REDACTED) {
             flags.push("--prometheus-user USER with --prometheus-password-file FILE".to_owned());
         }
@@ -157,8 +157,8 @@ impl PrometheusSource {
     /// Merges the stored settings with those `given` on resume. For the same server, the given ones are overlaid; a
     /// different server replaces them. Labels and label names are always kept.
     #[must_use]
-    pub fn resumed(&self, given: &Self) -> Self {
-        if given.is_named() && given.to_string() != self.to_string() {
+    pub fn merged_for_resume(&self, given: &Self) -> Self {
+        if given.is_configured() && given.to_string() != self.to_string() {
             let (labels, label_names) = (self.labels.clone(), self.label_names.clone());
             return Self { labels, label_names, ..given.clone() };
         }
@@ -234,7 +234,7 @@ mod tests {
         assert_eq!((source.redacted().url.as_deref(), source.to_string().as_str()), (Some(kept), seen));
         assert_eq!(source.redacted().redacted(), source.redacted());
         assert!(!format!("{source:?}").contains("cret"));
-        assert_eq!(source.warning().is_some(), url != kept);
+        assert_eq!(source.inline_secret_warning().is_some(), url != kept);
     }
 
     #[test]
@@ -245,7 +245,7 @@ mod tests {
         let kept = source.redacted();
         assert_eq!(kept.headers.values().collect::<Vec<_>>(), [REDACTED, REDACTED, "team-a"]);
         assert_eq!(
-            kept.missing(),
+            kept.missing_secret_flags(),
             ["--prometheus-header-file Authorization=FILE", "--prometheus-header-file X-Api-Key=FILE"]
         );
         assert_eq!(source.secrets(), ["Bearer s3cret", "s3cret", "s3cret"]);
@@ -261,13 +261,17 @@ mod tests {
         let file = Some("password".to_owned());
         let (basic_user, basic_password_file) = (Some("ana".to_owned()), file);
         let given = PrometheusSource { basic_user, basic_password_file, header_files, ..PrometheusSource::default() };
-        let now = kept.resumed(&given);
+        let now = kept.merged_for_resume(&given);
         assert_eq!(now.url.as_deref(), Some("https://p.example/x?dedup=true"));
-        assert!(now.missing().is_empty() && now.headers.is_empty() && now.ca_file.is_some(), "{:?}", now.missing());
+        assert!(
+            now.missing_secret_flags().is_empty() && now.headers.is_empty() && now.ca_file.is_some(),
+            "{:?}",
+            now.missing_secret_flags()
+        );
         // The same URL again, with its password.
-        let again = kept.resumed(&source("https://ana:s3cret@p.example/x"));
-        assert_eq!(again.missing(), ["--prometheus-header-file X-Api-Key=FILE"]);
+        let again = kept.merged_for_resume(&source("https://ana:s3cret@p.example/x"));
+        assert_eq!(again.missing_secret_flags(), ["--prometheus-header-file X-Api-Key=FILE"]);
         // A different server inherits nothing.
-        assert_eq!(kept.resumed(&source("https://other.example")), source("https://other.example"));
+        assert_eq!(kept.merged_for_resume(&source("https://other.example")), source("https://other.example"));
     }
 }

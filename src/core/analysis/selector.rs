@@ -7,31 +7,31 @@ use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 /// The series that a query selects.
 #[derive(Clone, Copy, Debug)]
-pub struct Selector<'a> {
-    pub whose: Whose<'a>,
+pub struct SeriesSelector<'a> {
+    pub scope: SelectorScope<'a>,
     /// Supplies extra matchers, such as `cluster="prod-1"`, and label names.
     pub source: &'a PrometheusSource,
     pub lookback: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Whose<'a> {
+pub enum SelectorScope<'a> {
     Workload(&'a WorkloadRef),
     /// Every pod of a namespace.
     Namespace(&'a str),
 }
 
 /// Pod names are truncated to 63 characters, 5 of them random, so a longer workload name may not appear in full.
-const LONGEST_WHOLE: usize = 45;
+const MAX_UNTRUNCATED_NAME: usize = 45;
 
-impl Selector<'_> {
+impl SeriesSelector<'_> {
     /// A regular expression that matches all of the workload's pods and as few others as possible. Extra matches are
     /// dropped when the result is read.
-    pub fn pods(&self) -> String {
-        let Whose::Workload(workload) = self.whose else { return ".+".to_owned() };
+    pub fn pod_regex(&self) -> String {
+        let SelectorScope::Workload(workload) = self.scope else { return ".+".to_owned() };
         let name = &workload.name;
-        if name.len() > LONGEST_WHOLE {
-            return format!("{}.*", plain(&name[..LONGEST_WHOLE]));
+        if name.len() > MAX_UNTRUNCATED_NAME {
+            return format!("{}.*", escape_regex(&name[..MAX_UNTRUNCATED_NAME]));
         }
         let suffix = match workload.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => "-[a-z0-9]{1,10}-[a-z0-9]{5}",
@@ -40,28 +40,28 @@ impl Selector<'_> {
             // Pods of an indexed Job have their index in the name.
             WorkloadKind::Job => "(-[0-9]+)?-[a-z0-9]{5}",
         };
-        format!("{}{suffix}", plain(name))
+        format!("{}{suffix}", escape_regex(name))
     }
 
     /// The workload name; empty for a namespace.
     pub const fn name(&self) -> &str {
-        match self.whose {
-            Whose::Workload(workload) => workload.name.as_str(),
-            Whose::Namespace(_) => "",
+        match self.scope {
+            SelectorScope::Workload(workload) => workload.name.as_str(),
+            SelectorScope::Namespace(_) => "",
         }
     }
 
     pub const fn namespace(&self) -> &str {
-        match self.whose {
-            Whose::Workload(workload) => workload.namespace.as_str(),
-            Whose::Namespace(namespace) => namespace,
+        match self.scope {
+            SelectorScope::Workload(workload) => workload.namespace.as_str(),
+            SelectorScope::Namespace(namespace) => namespace,
         }
     }
 
     /// The matchers, without braces. `container!=""` excludes the pod-level cgroup, which sums its containers.
     pub fn matchers(&self) -> String {
         let names = &self.source.label_names;
-        let (namespace, pods) = (quoted(self.namespace()), quoted(&self.pods()));
+        let (namespace, pods) = (quoted(self.namespace()), quoted(&self.pod_regex()));
         let mut out = format!("{}={namespace},{}=~{pods},{}!=\"\"", names.namespace, names.pod, names.container);
         for (name, value) in &self.source.labels {
             out.extend([",", name, "=", &quoted(value)]);
@@ -83,7 +83,7 @@ impl Selector<'_> {
 }
 
 /// Escapes a Kubernetes name for a regular expression. Only the dot is special.
-fn plain(name: &str) -> String {
+fn escape_regex(name: &str) -> String {
     name.replace('.', "[.]")
 }
 
@@ -99,8 +99,8 @@ mod tests {
 
     use super::*;
 
-    fn selector<'a>(workload: &'a WorkloadRef, source: &'a PrometheusSource) -> Selector<'a> {
-        Selector { whose: Whose::Workload(workload), source, lookback: Duration::from_mins(5) }
+    fn selector<'a>(workload: &'a WorkloadRef, source: &'a PrometheusSource) -> SeriesSelector<'a> {
+        SeriesSelector { scope: SelectorScope::Workload(workload), source, lookback: Duration::from_mins(5) }
     }
 
     fn workload(kind: WorkloadKind, name: &str) -> WorkloadRef {
@@ -112,13 +112,13 @@ mod tests {
     #[case(WorkloadKind::StatefulSet, "db.v1", "db[.]v1-[0-9]+")]
     #[case(WorkloadKind::DaemonSet, "log", "log-[a-z0-9]{5}")]
     fn the_pod_regex_follows_the_workload_kind(#[case] kind: WorkloadKind, #[case] name: &str, #[case] want: &str) {
-        assert_eq!(selector(&workload(kind, name), &PrometheusSource::default()).pods(), want);
+        assert_eq!(selector(&workload(kind, name), &PrometheusSource::default()).pod_regex(), want);
     }
 
     #[test]
     fn a_long_name_is_matched_by_prefix() {
         let long = "x".repeat(60);
-        let pods = selector(&workload(WorkloadKind::Deployment, &long), &PrometheusSource::default()).pods();
+        let pods = selector(&workload(WorkloadKind::Deployment, &long), &PrometheusSource::default()).pod_regex();
         assert_eq!(pods, format!("{}.*", "x".repeat(45)));
     }
 

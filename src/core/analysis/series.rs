@@ -14,7 +14,7 @@ pub struct Point {
 
 /// A summary of one series over the window, usable as a counter or a gauge.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Trace {
+pub struct SeriesSummary {
     pub first: Point,
     pub last: Point,
     /// Points in the window.
@@ -26,11 +26,11 @@ pub struct Trace {
     /// The counter's increase from first to last sample, corrected for resets and not extrapolated.
     pub increase: f64,
     /// The maximum value, and when it first occurred.
-    pub greatest: f64,
-    pub greatest_at: Timestamp,
+    pub max: f64,
+    pub max_at: Timestamp,
 }
 
-impl Trace {
+impl SeriesSummary {
     pub fn new(point: Point) -> Self {
         Self {
             first: point,
@@ -39,8 +39,8 @@ impl Trace {
             refreshes: 1,
             resets: 0,
             increase: 0.0,
-            greatest: point.value,
-            greatest_at: point.at,
+            max: point.value,
+            max_at: point.at,
         }
     }
 
@@ -78,8 +78,8 @@ impl Trace {
             }
             std::cmp::Ordering::Equal => {}
         }
-        if point.value > trace.greatest {
-            (trace.greatest, trace.greatest_at) = (point.value, point.at);
+        if point.value > trace.max {
+            (trace.max, trace.max_at) = (point.value, point.at);
         }
         trace.last = point;
     }
@@ -96,18 +96,18 @@ impl Trace {
 
     /// The increase as an integer.
     pub fn count(&self) -> u64 {
-        whole(self.increase)
+        round_to_u64(self.increase)
     }
 
     /// The increase in thousandths, such as CPU milliseconds.
     pub fn thousandths(&self) -> u64 {
-        whole(self.increase * 1e3)
+        round_to_u64(self.increase * 1e3)
     }
 }
 
 /// Rounds to the nearest `u64`, saturating at both ends.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "`as` saturates, as intended")]
-pub fn whole(value: f64) -> u64 {
+pub fn round_to_u64(value: f64) -> u64 {
     value.round() as u64
 }
 
@@ -123,7 +123,7 @@ pub struct Labels {
     /// Set by stores that hold several clusters.
     pub cluster: Box<str>,
     /// Fingerprint of the other labels. Distinguishes duplicates from replicated servers or scrape jobs.
-    pub source: u64,
+    pub fingerprint: u64,
 }
 
 impl Labels {
@@ -135,7 +135,7 @@ impl Labels {
             _ if name == names.container => self.container = value.into(),
             "id" => self.id = value.into(),
             "cluster" => self.cluster = value.into(),
-            _ => self.source = self.source.wrapping_add(fingerprint(name, value)),
+            _ => self.fingerprint = self.fingerprint.wrapping_add(fingerprint(name, value)),
         }
     }
 }
@@ -149,28 +149,28 @@ fn fingerprint(name: &str, value: &str) -> u64 {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Series {
     pub labels: Labels,
-    pub trace: Trace,
+    pub trace: SeriesSummary,
 }
 
 /// Maximum raw points kept for a chart.
-pub const MOST_POINTS: usize = 128;
+pub const MAX_RAW_POINTS: usize = 128;
 
 /// A successful query result with the server's warnings.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Answer {
+pub struct QueryResult {
     pub series: Vec<Series>,
     /// The leading raw points of the first series, for charting single-series results.
-    pub line: Vec<Point>,
+    pub raw_points: Vec<Point>,
     /// Warnings mean that the result may be partial, which prevents a pass.
     pub warnings: Vec<String>,
     /// Informational messages that do not affect the verdict.
     pub infos: Vec<String>,
 }
 
-impl Answer {
+impl QueryResult {
     /// Merges the result of another query, deduplicating warnings and infos.
     #[must_use]
-    pub fn with(mut self, other: Self) -> Self {
+    pub fn merge(mut self, other: Self) -> Self {
         self.series.extend(other.series);
         for (all, more) in [(&mut self.warnings, other.warnings), (&mut self.infos, other.infos)] {
             for text in more {
@@ -187,8 +187,8 @@ impl Answer {
 mod tests {
     use super::*;
 
-    fn points(list: &[(i64, f64)]) -> Option<Trace> {
-        Trace::of(
+    fn points(list: &[(i64, f64)]) -> Option<SeriesSummary> {
+        SeriesSummary::of(
             list.iter().map(|(second, value)| Point { at: Timestamp::from_second(*second).unwrap(), value: *value }),
         )
     }
@@ -222,6 +222,6 @@ mod tests {
         b.set(&names, "job", "kubelet");
         assert_eq!(a, b);
         b.set(&names, "prometheus_replica", "1");
-        assert_ne!(a.source, b.source);
+        assert_ne!(a.fingerprint, b.fingerprint);
     }
 }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::secrets::shown;
+use super::secrets::display_url;
 
 /// How to reach Prometheus or a compatible server (Thanos, Mimir, `VictoriaMetrics`).
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct PrometheusSource {
     /// A Service in the cluster, when there is no URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceRef>,
-    pub via: Via,
+    pub via: ServiceTransport,
     /// Prefix of `/api/v1/query` for a Service. A URL carries its own path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_prefix: String,
@@ -52,7 +52,7 @@ pub struct PrometheusSource {
 
 impl PrometheusSource {
     /// Whether the settings depend on local files or inline secrets, and so cannot be used from another machine.
-    pub fn is_bound_here(&self) -> bool {
+    pub fn needs_local_credentials(&self) -> bool {
         let files = [
             &self.bearer_token_file,
             &self.basic_password_file,
@@ -85,7 +85,7 @@ impl LabelNames {
     }
 
     /// The error for the first invalid label name, if any.
-    pub fn complaint(&self) -> Option<String> {
+    pub fn validation_error(&self) -> Option<String> {
         let is_label = |name: &str| {
             let mut bytes = name.bytes();
             let begins = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || byte == b'_');
@@ -112,14 +112,14 @@ impl FromStr for LabelNames {
             };
             name.trim().clone_into(known);
         }
-        names.complaint().map_or(Ok(names), Err)
+        names.validation_error().map_or(Ok(names), Err)
     }
 }
 
 /// How a Service is reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Via {
+pub enum ServiceTransport {
     /// The API server's service proxy. It strips `Authorization`, so it cannot reach a server that requires a token.
     #[default]
     Proxy,
@@ -179,7 +179,7 @@ impl<'de> Deserialize<'de> for ServiceRef {
 
 impl PrometheusSource {
     /// Whether a URL or Service is set.
-    pub const fn is_named(&self) -> bool {
+    pub const fn is_configured(&self) -> bool {
         self.url.is_some() || self.service.is_some()
     }
 }
@@ -188,9 +188,11 @@ impl fmt::Display for PrometheusSource {
     /// The server's location, without the URL's user, password or query.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.url, &self.service, self.via) {
-            (Some(url), _, _) => f.write_str(&shown(url)),
-            (None, Some(service), Via::Proxy) => write!(f, "service {service} through the API server"),
-            (None, Some(service), Via::PortForward) => write!(f, "service {service} through a port-forward"),
+            (Some(url), _, _) => f.write_str(&display_url(url)),
+            (None, Some(service), ServiceTransport::Proxy) => write!(f, "service {service} through the API server"),
+            (None, Some(service), ServiceTransport::PortForward) => {
+                write!(f, "service {service} through a port-forward")
+            }
             (None, None, _) => f.write_str("no Prometheus"),
         }
     }

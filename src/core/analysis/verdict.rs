@@ -4,11 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::compare::{Comparison, Evidence, Fails, Judged, is_capped};
+use super::compare::{Comparison, ComparisonSamples, Fails, JudgedPod, is_capped};
 use super::decimal::Decimal;
-use super::evaluator::Rules;
+use super::evaluator::EvaluatorRules;
 use super::policy::Aggregation;
-use super::sample::Standing;
+use super::sample::SampleClass;
 
 /// The result of a measurement. A failed query is an error, not a verdict.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub enum Verdict {
     Pass,
     Fail,
     Inconclusive {
-        why: Why,
+        why: InconclusiveReason,
     },
     /// The evaluator applies to none of the pods.
     Skipped,
@@ -26,7 +26,7 @@ pub enum Verdict {
 /// Why a measurement is inconclusive.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "why", rename_all_fields = "camelCase")]
-pub enum Why {
+pub enum InconclusiveReason {
     /// Every canary pod is gone.
     NothingLeft,
     /// The result depends on pods without data.
@@ -40,12 +40,14 @@ pub enum Why {
     /// Both groups used much less CPU than their baseline.
     NodeContended,
     /// Both groups rose together.
-    EverybodyMoved,
+    #[serde(rename = "EverybodyMoved")]
+    ControlAlsoRose,
     /// The server warned that its result may be partial.
-    PartialAnswer,
+    #[serde(rename = "PartialAnswer")]
+    PartialResult,
 }
 
-impl fmt::Display for Why {
+impl fmt::Display for InconclusiveReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NothingLeft => f.write_str("no canary pod is left to measure"),
@@ -65,45 +67,55 @@ impl fmt::Display for Why {
             Self::NodeContended => {
                 f.write_str("CPU usage fell sharply in both canary and control pods: node contention or lower load")
             }
-            Self::EverybodyMoved => {
+            Self::ControlAlsoRose => {
                 f.write_str("the control group rose above the threshold too: the resize may not be the cause")
             }
-            Self::PartialAnswer => f.write_str("Prometheus warned that the result may be partial"),
+            Self::PartialResult => f.write_str("Prometheus warned that the result may be partial"),
         }
     }
 }
 
 /// How pod results are aggregated into a verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rule {
+pub struct AggregationRule {
     pub aggregation: Aggregation,
     /// Whole percents.
     pub percent: u8,
 }
 
 /// The verdict of one measurement. `partial` is set if the server returned warnings.
-pub fn verdict(rule: Rule, rules: &Rules, evidence: Evidence<'_>, partial: bool) -> Verdict {
+pub fn verdict(
+    rule: AggregationRule,
+    rules: &EvaluatorRules,
+    evidence: ComparisonSamples<'_>,
+    partial: bool,
+) -> Verdict {
     judge(rule, &Comparison::new(rules, evidence), evidence, partial)
 }
 
 /// The verdict for an existing comparison.
-pub fn judge(rule: Rule, comparison: &Comparison<'_>, evidence: Evidence<'_>, partial: bool) -> Verdict {
+pub fn judge(
+    rule: AggregationRule,
+    comparison: &Comparison<'_>,
+    evidence: ComparisonSamples<'_>,
+    partial: bool,
+) -> Verdict {
     let judged = &comparison.judged;
     let expected = judged.len();
     if expected == 0 {
-        let canary = evidence.now.iter().filter(|sample| sample.group == super::expected::Group::Canary);
-        let skipped = canary.into_iter().any(|sample| sample.state == super::sample::State::NotApplicable);
-        return if skipped { Verdict::Skipped } else { Verdict::Inconclusive { why: Why::NothingLeft } };
+        let canary = evidence.current.iter().filter(|sample| sample.group == super::expected::AnalysisGroup::Canary);
+        let skipped = canary.into_iter().any(|sample| sample.state == super::sample::SampleState::NotApplicable);
+        return if skipped { Verdict::Skipped } else { Verdict::Inconclusive { why: InconclusiveReason::NothingLeft } };
     }
     let interval = match rule.aggregation {
-        Aggregation::AnyPod => of_counts(judged, 0),
-        Aggregation::PercentageOfPods => of_counts(judged, usize::from(rule.percent)),
-        Aggregation::Average => of_average(comparison),
+        Aggregation::AnyPod => judge_counts(judged, 0),
+        Aggregation::PercentageOfPods => judge_counts(judged, usize::from(rule.percent)),
+        Aggregation::Average => judge_average(comparison),
     };
     match interval {
         Fails::Yes => Verdict::Fail,
-        Fails::Perhaps => Verdict::Inconclusive { why: undecided(rule, comparison) },
-        Fails::No => match doubt(rule, comparison, partial) {
+        Fails::Perhaps => Verdict::Inconclusive { why: inconclusive_reason(rule, comparison) },
+        Fails::No => match reason_to_withhold_pass(rule, comparison, partial) {
             Some(why) => Verdict::Inconclusive { why },
             None => Verdict::Pass,
         },
@@ -111,7 +123,7 @@ pub fn judge(rule: Rule, comparison: &Comparison<'_>, evidence: Evidence<'_>, pa
 }
 
 /// Uses integer arithmetic, so that 1 of 3 pods is more than 33 %.
-fn of_counts(judged: &[Judged<'_>], percent: usize) -> Fails {
+fn judge_counts(judged: &[JudgedPod<'_>], percent: usize) -> Fails {
     let allowed = judged.len() * percent;
     let surely = judged.iter().filter(|pod| pod.fails == Fails::Yes).count();
     let perhaps = judged.iter().filter(|pod| pod.fails != Fails::No).count();
@@ -126,19 +138,19 @@ fn of_counts(judged: &[Judged<'_>], percent: usize) -> Fails {
 
 /// Judges the mean with unknown pods at their lower and upper bounds. Idle pods are excluded, because they would mask a
 /// throttled one. If an unknown pod is idle, the mean still lies within those bounds.
-fn of_average(comparison: &Comparison<'_>) -> Fails {
+fn judge_average(comparison: &Comparison<'_>) -> Fails {
     let judged = &comparison.judged;
     let measured = judged.iter().filter_map(|pod| Some(pod.sample.state.measured()?.value)).collect::<Vec<_>>();
-    let unknown = judged.iter().filter(|pod| pod.sample.state.standing() == Standing::Unknown).collect::<Vec<_>>();
+    let unknown = judged.iter().filter(|pod| pod.sample.state.class() == SampleClass::Unknown).collect::<Vec<_>>();
     if measured.is_empty() {
         return if unknown.is_empty() { Fails::No } else { Fails::Perhaps };
     }
-    let pasts = judged.iter().filter(|pod| pod.sample.state.measured().is_some()).map(|pod| Some(pod.past?.value));
+    let pasts = judged.iter().filter(|pod| pod.sample.state.measured().is_some()).map(|pod| Some(pod.baseline?.value));
     let past = pasts.collect::<Option<Vec<_>>>().and_then(Decimal::mean);
     if comparison.is_saturated(past) {
-        return of_usage(comparison, unknown.len());
+        return judge_usage(comparison, unknown.len());
     }
-    let line = comparison.line(past);
+    let line = comparison.cutoff(past);
     let count = i128::try_from(measured.len() + unknown.len()).unwrap_or(i128::MAX);
     let bar = i128::from(line.get_millionths()) * count;
     let sum = measured.iter().map(|value| i128::from(value.get_millionths())).sum::<i128>();
@@ -148,9 +160,9 @@ fn of_average(comparison: &Comparison<'_>) -> Fails {
             Some(sum + i128::from(value.get_millionths()))
         })
     };
-    if total(comparison.rules.least, true).is_some_and(|least| least > bar) {
-        comparison.confidence()
-    } else if total(comparison.rules.greatest, false).is_some_and(|most| most <= bar) {
+    if total(comparison.rules.lower_bound, true).is_some_and(|least| least > bar) {
+        comparison.result_above_cutoff()
+    } else if total(comparison.rules.upper_bound, false).is_some_and(|most| most <= bar) {
         Fails::No
     } else {
         Fails::Perhaps
@@ -158,57 +170,61 @@ fn of_average(comparison: &Comparison<'_>) -> Fails {
 }
 
 /// Judges a saturated group by its total CPU usage. An unknown pod's usage is unbounded.
-fn of_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
+fn judge_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
     let measured = || comparison.judged.iter().filter_map(|pod| pod.sample.state.measured());
     let limit = measured().map(|now| now.limit).sum::<Option<u64>>();
     match (comparison.canary_usage(), limit) {
         _ if unknown > 0 => Fails::Perhaps,
-        (Some((now, before)), Some(limit)) if is_capped(now, limit, before) => comparison.usage_confidence(),
+        (Some((now, before)), Some(limit)) if is_capped(now, limit, before) => comparison.result_when_capped(),
         (Some(_), Some(_)) => Fails::No,
         (None, _) | (_, None) => Fails::Perhaps,
     }
 }
 
 /// Why neither Pass nor Fail is certain.
-fn undecided(rule: Rule, comparison: &Comparison<'_>) -> Why {
+fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> InconclusiveReason {
     let expected = comparison.judged.len();
-    let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.standing() == standing).count();
-    let unknown = of(Standing::Unknown);
+    let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.class() == standing).count();
+    let unknown = of(SampleClass::Unknown);
     // Definitely above the cutoff, but with no control group.
-    let uncompared = |pod: &&Judged<'_>| {
-        pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.line))
+    let uncompared = |pod: &&JudgedPod<'_>| {
+        pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.cutoff))
     };
     let uncompared = comparison.judged.iter().filter(uncompared).count();
     if unknown == 0 || uncompared > 0 && rule.aggregation != Aggregation::Average {
-        Why::NoControl { pods: uncompared.max(1) }
+        InconclusiveReason::NoControl { pods: uncompared.max(1) }
     } else {
-        Why::Unknown { unknown, expected }
+        InconclusiveReason::Unknown { unknown, expected }
     }
 }
 
 /// The reason to withhold a pass that the values alone would give, if any.
-fn doubt(rule: Rule, comparison: &Comparison<'_>, partial: bool) -> Option<Why> {
+fn reason_to_withhold_pass(
+    rule: AggregationRule,
+    comparison: &Comparison<'_>,
+    partial: bool,
+) -> Option<InconclusiveReason> {
     let expected = comparison.judged.len();
-    let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.standing() == standing).count();
-    let (measured, idle) = (of(Standing::Measured), of(Standing::Idle));
+    let of = |standing| comparison.judged.iter().filter(|pod| pod.sample.state.class() == standing).count();
+    let (measured, idle) = (of(SampleClass::Measured), of(SampleClass::Idle));
     let known = measured + idle;
     if known * 100 < expected * 80 {
-        return Some(Why::TooFewKnown { known, expected });
+        return Some(InconclusiveReason::TooFewKnown { known, expected });
     }
     let busy = match rule.aggregation {
         Aggregation::AnyPod | Aggregation::Average => measured >= 1,
         Aggregation::PercentageOfPods => measured * 2 >= expected,
     };
-    if comparison.rules.needs_work && !busy {
-        return Some(Why::NoLoad { idle, expected });
+    if comparison.rules.requires_load && !busy {
+        return Some(InconclusiveReason::NoLoad { idle, expected });
     }
     if partial {
-        return Some(Why::PartialAnswer);
+        return Some(InconclusiveReason::PartialResult);
     }
     if comparison.is_starved() {
-        return Some(Why::NodeContended);
+        return Some(InconclusiveReason::NodeContended);
     }
     let threshold = comparison.rules.threshold;
     let above = comparison.judged.iter().filter_map(|pod| pod.sample.state.measured()).any(|now| now.value > threshold);
-    (above && comparison.everybody_moved()).then_some(Why::EverybodyMoved)
+    (above && comparison.control_crossed_threshold()).then_some(InconclusiveReason::ControlAlsoRose)
 }

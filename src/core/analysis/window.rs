@@ -7,8 +7,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::expected::{ExpectedContainer, ExpectedPod};
-use super::sample::State;
-use super::series::{Answer, Labels, Series, Trace};
+use super::sample::SampleState;
+use super::series::{Labels, QueryResult, Series, SeriesSummary};
 
 /// Minimum number of points in a window.
 const MIN_SAMPLES: u32 = 3;
@@ -42,13 +42,13 @@ impl Window {
 
     /// The minimum span of the points: the window minus two scrapes, or minus two kubelet refreshes if the points carry
     /// the kubelet's timestamps. A refresh takes up to two thirds of the lag (20 s of 30 s).
-    pub fn least_span_ms(&self) -> u64 {
+    pub fn min_span_ms(&self) -> u64 {
         let reading = Self::ms(self.lag).saturating_mul(2) / 3;
         Self::ms(self.lookback).saturating_sub(Self::ms(self.interval).max(reading).saturating_mul(2))
     }
 
     /// A container that started after this time may have points of two instances in the window.
-    pub fn untouched_since(&self) -> Timestamp {
+    pub fn latest_valid_start(&self) -> Timestamp {
         let back = self.lookback.saturating_add(self.lag);
         jiff::SignedDuration::try_from(back)
             .ok()
@@ -58,25 +58,25 @@ impl Window {
 }
 
 /// The series of a query result, indexed by pod and container.
-pub struct Indexed<'a> {
+pub struct SeriesIndex<'a> {
     by_container: BTreeMap<(&'a str, &'a str), Vec<&'a Series>>,
     by_pod: BTreeMap<&'a str, Vec<f64>>,
 }
 
 /// The deduplicated series of one metric for one container.
 #[derive(Clone, Copy, Debug)]
-pub struct Reading<'a> {
-    pub trace: &'a Trace,
+pub struct MetricSeries<'a> {
+    pub trace: &'a SeriesSummary,
     source: u64,
 }
 
 /// The series of one container that belong to the expected pod.
-pub struct Readings<'a> {
+pub struct ContainerSeries<'a> {
     series: Vec<&'a Series>,
 }
 
-impl<'a> Indexed<'a> {
-    pub fn new(answer: &'a Answer) -> Self {
+impl<'a> SeriesIndex<'a> {
+    pub fn new(answer: &'a QueryResult) -> Self {
         let mut by_container = BTreeMap::<_, Vec<_>>::new();
         let mut by_pod = BTreeMap::<_, Vec<_>>::new();
         for series in &answer.series {
@@ -93,14 +93,16 @@ impl<'a> Indexed<'a> {
     }
 
     /// The series for this pod and container, excluding those whose cgroup path has another pod's UID.
-    pub fn of(&self, pod: &ExpectedPod, container: &str) -> Readings<'a> {
+    pub fn of(&self, pod: &ExpectedPod, container: &str) -> ContainerSeries<'a> {
         let found = self.by_container.get(&(&*pod.name, container)).map(Vec::as_slice).unwrap_or_default();
-        Readings { series: found.iter().copied().filter(|series| may_be_of(&series.labels.id, &pod.uid.0)).collect() }
+        ContainerSeries {
+            series: found.iter().copied().filter(|series| cgroup_matches_pod(&series.labels.id, &pod.uid.0)).collect(),
+        }
     }
 }
 
 /// Whether a cgroup path has this pod's UID (with dashes, or underscores under systemd) or no UID at all.
-fn may_be_of(id: &str, uid: &str) -> bool {
+fn cgroup_matches_pod(id: &str, uid: &str) -> bool {
     uid_in(id).is_none_or(|found| found == uid)
 }
 
@@ -116,13 +118,13 @@ fn uid_in(id: &str) -> Option<String> {
     })
 }
 
-impl<'a> Readings<'a> {
+impl<'a> ContainerSeries<'a> {
     /// Of duplicate series, the one from the same scraper as `like`, or else the one with the largest increase (the
     /// fewest gaps).
-    pub fn metric(&self, name: &str, like: Option<&Reading<'a>>) -> Option<Reading<'a>> {
-        let mut found: Option<Reading<'a>> = None;
+    pub fn metric(&self, name: &str, like: Option<&MetricSeries<'a>>) -> Option<MetricSeries<'a>> {
+        let mut found: Option<MetricSeries<'a>> = None;
         for series in self.series.iter().filter(|series| &*series.labels.metric == name) {
-            let reading = Reading { trace: &series.trace, source: series.labels.source };
+            let reading = MetricSeries { trace: &series.trace, source: series.labels.fingerprint };
             if like.is_some_and(|like| like.source == reading.source) {
                 return Some(reading);
             }
@@ -134,43 +136,43 @@ impl<'a> Readings<'a> {
     }
 
     /// The state that invalidates all of this container's series: several clusters, or several container instances.
-    fn flaw(&self, metric: &str) -> Option<State> {
+    fn invalid_state(&self, metric: &str) -> Option<SampleState> {
         let of_metric = || self.series.iter().filter(|series| &*series.labels.metric == metric);
         let clusters = of_metric().map(|series| &*series.labels.cluster).collect::<BTreeSet<_>>();
         if clusters.len() > 1 {
-            return Some(State::Ambiguous { series: u32::try_from(clusters.len()).unwrap_or(u32::MAX) });
+            return Some(SampleState::Ambiguous { series: u32::try_from(clusters.len()).unwrap_or(u32::MAX) });
         }
         let lives = of_metric().map(|series| &*series.labels.id).filter(|id| !id.is_empty()).collect::<BTreeSet<_>>();
-        (lives.len() > 1).then_some(State::Restarted)
+        (lives.len() > 1).then_some(SampleState::Restarted)
     }
 
     /// The series of the evaluator's primary metric, or the reason why it is unusable.
-    pub fn base(
+    pub fn primary(
         &self,
         metric: &str,
         container: &ExpectedContainer,
         window: &Window,
         counter: bool,
-    ) -> Result<Reading<'a>, State> {
+    ) -> Result<MetricSeries<'a>, SampleState> {
         // Pod status also reveals restarts that no scrape caught.
-        if !container.running || container.started.is_some_and(|started| started > window.untouched_since()) {
-            return Err(State::Restarted);
+        if !container.running || container.started.is_some_and(|started| started > window.latest_valid_start()) {
+            return Err(SampleState::Restarted);
         }
-        if let Some(flaw) = self.flaw(metric) {
+        if let Some(flaw) = self.invalid_state(metric) {
             return Err(flaw);
         }
-        let reading = self.metric(metric, None).ok_or(State::NoSeries)?;
+        let reading = self.metric(metric, None).ok_or(SampleState::NoSeries)?;
         let trace = reading.trace;
         let age = window.end.as_millisecond() - trace.last.at.as_millisecond();
         let age = u64::try_from(age).unwrap_or(0);
         if age > window.stale_after_ms() {
-            return Err(State::Stale { seconds: age / 1000 });
+            return Err(SampleState::Stale { seconds: age / 1000 });
         }
         if counter && trace.resets > 0 {
-            return Err(State::Restarted);
+            return Err(SampleState::Restarted);
         }
-        if trace.samples < MIN_SAMPLES || trace.span_ms() < window.least_span_ms() {
-            return Err(State::TooFewSamples { samples: trace.samples });
+        if trace.samples < MIN_SAMPLES || trace.span_ms() < window.min_span_ms() {
+            return Err(SampleState::TooFewSamples { samples: trace.samples });
         }
         Ok(reading)
     }
@@ -190,19 +192,19 @@ mod tests {
         };
         assert_eq!(window.stale_after_ms(), 60_000);
         // Two refreshes of 20 s outweigh two scrapes of 15 s.
-        assert_eq!(window.least_span_ms(), 260_000);
-        assert_eq!(window.untouched_since(), Timestamp::from_second(670).unwrap());
+        assert_eq!(window.min_span_ms(), 260_000);
+        assert_eq!(window.latest_valid_start(), Timestamp::from_second(670).unwrap());
     }
 
     #[test]
     fn a_cgroup_path_identifies_its_pod() {
         let uid = "0b1d2c3e-1111-2222-3333-444455556666";
         let systemd = "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-pod0b1d2c3e_1111_2222_3333_444455556666.slice/cri-containerd-aa.scope";
-        assert!(may_be_of(&format!("/kubepods/burstable/pod{uid}/aa"), uid));
-        assert!(may_be_of(systemd, uid));
-        assert!(!may_be_of(systemd, "0b1d2c3e-1111-2222-3333-444455556667"));
+        assert!(cgroup_matches_pod(&format!("/kubepods/burstable/pod{uid}/aa"), uid));
+        assert!(cgroup_matches_pod(systemd, uid));
+        assert!(!cgroup_matches_pod(systemd, "0b1d2c3e-1111-2222-3333-444455556667"));
         // Without a UID, the pod name has to suffice.
-        assert!(may_be_of("", uid));
-        assert!(may_be_of("/docker/aa", uid));
+        assert!(cgroup_matches_pod("", uid));
+        assert!(cgroup_matches_pod("/docker/aa", uid));
     }
 }

@@ -7,12 +7,12 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::controller;
-use super::evictor::{EvictAnswer, Evictor};
-use super::objects::{Driver, Intent, RequestView, Sighting, Target};
-use super::outcome::Fate;
-use super::seen::Seen;
-use super::standing::Tries;
-use super::write::{Handle, Move, NewRequest, Write};
+use super::evictor::{EvictResponse, Evictor};
+use super::objects::{Driver, Intent, PodPresence, RequestView, Target};
+use super::outcome::PodEvictionOutcome;
+use super::seen::EvictionObservation;
+use super::standing::EvictionAttempts;
+use super::write::{EvictionAction, EvictionObjectRef, NewRequest, Write};
 use crate::core::time::{after, elapsed};
 
 /// kapr's value of `spec.requester`.
@@ -24,304 +24,341 @@ pub const CONTROLLER_MANAGER: &str = "kapr-evictionrequest-controller";
 pub const EVICTOR_MANAGER: &str = "kapr-imperative-evictor";
 
 /// Timeout for the controllers to report a terminated pod as evicted.
-const LAST_ANSWER: Duration = Duration::from_secs(10);
+const EVICTED_STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for a terminated pod's object to be deleted. Finalizers can hold it indefinitely.
-const HELD: Duration = Duration::from_secs(30);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for a withdrawal to reach the active responder.
-const WITHDRAWAL: Duration = Duration::from_secs(5);
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The desired state of the pod's eviction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Wish {
+pub enum DesiredEviction {
     /// Waiting for other pods to be evicted first.
     Queued,
-    Leave,
+    Evict,
     /// The eviction is being withdrawn.
-    Stay {
-        why: String,
+    Withdraw {
+        reason: String,
         since: Timestamp,
     },
-    Over(Fate),
+    Finished(PodEvictionOutcome),
 }
 
 /// The eviction of one selected pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Case {
+pub struct PodEviction {
     pub target: Target,
     /// Name of our `EvictionRequest`. It depends only on the pod and the operator, so a restarted process finds it.
-    pub request: Box<str>,
-    pub wish: Wish,
-    pub tries: Option<Tries>,
+    pub request_name: Box<str>,
+    pub desired: DesiredEviction,
+    pub attempts: Option<EvictionAttempts>,
     evictor: Evictor,
     /// Set in drive mode: the other drivers' writes at the time we started.
     driving: Option<BTreeSet<Driver>>,
     /// UID of our request once observed. If that request disappears, the eviction was withdrawn externally.
-    asked: Option<Box<str>>,
+    request_uid: Option<Box<str>>,
     /// UID of the request we tried to delete. A new process may since have created another with the same name.
-    forgotten: Option<Box<str>>,
+    deleted_request_uid: Option<Box<str>>,
 }
 
 /// The result of one reconcile: the new state and the next action.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Step {
-    pub case: Case,
-    pub next: Move,
+pub struct EvictionStep {
+    pub eviction: PodEviction,
+    pub next: EvictionAction,
     /// The field manager that took over driving from us.
     pub yielded_to: Option<Box<str>>,
 }
 
-impl Case {
+impl PodEviction {
     pub fn new(target: Target, operator: &str) -> Self {
         let request = request_name(&target, operator);
         let evictor = Evictor::default();
-        Self { target, request, wish: Wish::Queued, tries: None, evictor, driving: None, asked: None, forgotten: None }
+        Self {
+            target,
+            request_name: request,
+            desired: DesiredEviction::Queued,
+            attempts: None,
+            evictor,
+            driving: None,
+            request_uid: None,
+            deleted_request_uid: None,
+        }
     }
 
-    pub const fn is_over(&self) -> bool {
-        matches!(self.wish, Wish::Over(_))
+    pub const fn is_finished(&self) -> bool {
+        matches!(self.desired, DesiredEviction::Finished(_))
     }
 
     /// Whether the eviction has started and not finished.
-    pub const fn is_leaving(&self) -> bool {
-        matches!(self.wish, Wish::Leave | Wish::Stay { .. })
+    pub const fn is_in_flight(&self) -> bool {
+        matches!(self.desired, DesiredEviction::Evict | DesiredEviction::Withdraw { .. })
     }
 
     /// Starts the eviction.
     #[must_use]
-    pub fn begin(self) -> Self {
-        Self { wish: Wish::Leave, ..self }
+    pub fn start(self) -> Self {
+        Self { desired: DesiredEviction::Evict, ..self }
     }
 
     /// Requeues the pod, unless it is already terminating or terminated.
     #[must_use]
-    pub fn wait_again(self, seen: &Seen<'_>) -> Self {
-        let is_untouched = seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_none() && pod.ended.is_none());
-        if self.wish == Wish::Leave && is_untouched { Self { wish: Wish::Queued, ..self } } else { self }
+    pub fn requeue(self, seen: &EvictionObservation<'_>) -> Self {
+        let is_untouched = seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_none() && pod.terminated.is_none());
+        if self.desired == DesiredEviction::Evict && is_untouched {
+            Self { desired: DesiredEviction::Queued, ..self }
+        } else {
+            self
+        }
     }
 
     /// Starts acting as the controllers for this pod.
     #[must_use]
-    pub fn drive(self, seen: &Seen<'_>) -> Self {
-        Self { driving: Some(others(seen)), ..self }
+    pub fn drive(self, seen: &EvictionObservation<'_>) -> Self {
+        Self { driving: Some(other_drivers(seen)), ..self }
     }
 
     /// Stops acting as the controllers.
     #[must_use]
-    pub fn follow(self) -> Self {
+    pub fn stop_driving(self) -> Self {
         Self { driving: None, ..self }
     }
 
     /// Withdraws the eviction, unless it is already withdrawn or finished.
     #[must_use]
     pub fn withdraw(self, why: &str, now: Timestamp) -> Self {
-        match self.wish {
-            Wish::Queued | Wish::Leave => Self { wish: Wish::Stay { why: why.to_owned(), since: now }, ..self },
-            Wish::Stay { .. } | Wish::Over(_) => self,
+        match self.desired {
+            DesiredEviction::Queued | DesiredEviction::Evict => {
+                Self { desired: DesiredEviction::Withdraw { reason: why.to_owned(), since: now }, ..self }
+            }
+            DesiredEviction::Withdraw { .. } | DesiredEviction::Finished(_) => self,
         }
     }
 
     /// Handles an admission denial of a write. A denied withdrawal is final.
     #[must_use]
-    pub fn denied(self, message: &str, now: Timestamp) -> Self {
-        if let Wish::Stay { why, .. } = &self.wish {
-            let message = format!("{why}; the withdrawal was denied: {message}");
-            return Self { wish: Wish::Over(Fate::Stays { message }), ..self };
+    pub fn on_denied(self, message: &str, now: Timestamp) -> Self {
+        if let DesiredEviction::Withdraw { reason, .. } = &self.desired {
+            let message = format!("{reason}; the withdrawal was denied: {message}");
+            return Self { desired: DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message }), ..self };
         }
         self.withdraw(message, now)
     }
 
     /// Handles the response of the eviction subresource.
     #[must_use]
-    pub fn answered(self, answer: &EvictAnswer, seen: &Seen<'_>) -> Self {
-        if let EvictAnswer::Denied { message } = answer {
+    pub fn on_evict_response(self, answer: &EvictResponse, seen: &EvictionObservation<'_>) -> Self {
+        if let EvictResponse::Denied { message } = answer {
             return self.withdraw(message, seen.now);
         }
-        Self { evictor: self.evictor.answered(&self.target, answer, seen), ..self }
+        Self { evictor: self.evictor.on_response(&self.target, answer, seen), ..self }
     }
 
     /// Reconciles the observed state and returns the next action.
-    pub fn step(mut self, seen: &Seen<'_>) -> Step {
-        self.tries = Tries::of(self.tries, seen);
-        self.evictor = self.evictor.heard(seen);
+    pub fn reconcile(mut self, seen: &EvictionObservation<'_>) -> EvictionStep {
+        self.attempts = EvictionAttempts::of(self.attempts, seen);
+        self.evictor = self.evictor.observe(seen);
         let mut yielded_to = None;
         if let Some(known) = &self.driving
-            && let Some(other) = others(seen).into_iter().find(|driver| !known.contains(driver))
+            && let Some(other) = other_drivers(seen).into_iter().find(|driver| !known.contains(driver))
         {
             self.driving = None;
             yielded_to = Some(other.manager);
         }
-        let own = seen.requests.iter().find(|request| request.name == self.request);
-        let next = match self.wish.clone() {
-            Wish::Queued => Move::nothing(),
-            Wish::Over(_) => self.tidy(own, seen),
-            Wish::Leave => self.leave(own, seen),
-            Wish::Stay { why, since } => self.stay(own, &why, since, seen),
+        let own = seen.requests.iter().find(|request| request.name == self.request_name);
+        let next = match self.desired.clone() {
+            DesiredEviction::Queued => EvictionAction::nothing(),
+            DesiredEviction::Finished(_) => self.clean_up(own, seen),
+            DesiredEviction::Evict => self.reconcile_evict(own, seen),
+            DesiredEviction::Withdraw { reason, since } => self.reconcile_withdraw(own, &reason, since, seen),
         };
-        Step { case: self, next, yielded_to }
+        EvictionStep { eviction: self, next, yielded_to }
     }
 
-    fn leave(&mut self, own: Option<&RequestView>, seen: &Seen<'_>) -> Move {
-        if seen.pod.is_over() {
-            return self.see_off(own, seen);
+    fn reconcile_evict(&mut self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
+        if seen.pod.is_terminated() {
+            return self.await_deletion(own, seen);
         }
-        if self.is_taken_back(own, seen) {
+        if self.is_withdrawn_externally(own, seen) {
             let why = "its eviction request was withdrawn externally".to_owned();
-            self.wish = Wish::Stay { why: why.clone(), since: seen.now };
-            return self.stay(own, &why, seen.now, seen);
+            self.desired = DesiredEviction::Withdraw { reason: why.clone(), since: seen.now };
+            return self.reconcile_withdraw(own, &why, seen.now, seen);
         }
         let Some(own) = own else {
-            let (name, target) = (self.request.clone(), self.target.clone());
-            return Move::write(Write::Request(NewRequest { name, target, requester: REQUESTER.into() }));
+            let (name, target) = (self.request_name.clone(), self.target.clone());
+            return EvictionAction::write(Write::CreateRequest(NewRequest {
+                name,
+                target,
+                requester: REQUESTER.into(),
+            }));
         };
         if own.deleting {
             // An earlier process was deleting it. Wait, then create a new one.
-            return Move::nothing();
+            return EvictionAction::nothing();
         }
         if own.intent == Intent::Withdrawn {
-            return intend(own, Intent::Eviction);
+            return set_intent(own, Intent::Eviction);
         }
-        self.asked = Some(own.uid.clone());
-        if let Some(message) = refusal(own, seen) {
-            self.wish = Wish::Over(Fate::Refused { message });
-            return self.forget(own);
+        self.request_uid = Some(own.uid.clone());
+        if let Some(message) = invalid_reason(own, seen) {
+            self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
+            return self.delete_own_request(own);
         }
-        self.drive_on(seen)
+        self.next_driver_write(seen)
     }
 
     /// Whether our request was deleted or withdrawn externally. That is how users stop an eviction, so it is not
     /// recreated.
-    fn is_taken_back(&self, own: Option<&RequestView>, seen: &Seen<'_>) -> bool {
-        let Some(asked) = &self.asked else { return false };
+    fn is_withdrawn_externally(&self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> bool {
+        let Some(asked) = &self.request_uid else { return false };
         match own {
             Some(own) => own.uid == *asked && !own.wants_eviction(),
-            None => seen.world.was_deleted(asked),
+            None => seen.cache.was_deleted(asked),
         }
     }
 
     /// Waits for a terminated pod to be reported as evicted and for its object to be deleted.
-    fn see_off(&mut self, own: Option<&RequestView>, seen: &Seen<'_>) -> Move {
-        let over_at = seen.over_at.unwrap_or(seen.now);
+    fn await_deletion(&mut self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
+        let over_at = seen.terminated_at.unwrap_or(seen.now);
         let since = elapsed(over_at, seen.now);
         let is_reported = controller::relevant(seen.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
-        if !is_reported && since < LAST_ANSWER {
-            return self.drive_on(seen).or(|| Move::wait_until(after(over_at, LAST_ANSWER)));
+        if !is_reported && since < EVICTED_STATUS_TIMEOUT {
+            return self
+                .next_driver_write(seen)
+                .or(|| EvictionAction::wait_until(after(over_at, EVICTED_STATUS_TIMEOUT)));
         }
         let fate = match seen.pod {
-            Sighting::Gone => Fate::Evicted,
-            Sighting::Present(pod) if pod.deleting_at.is_none() => {
-                let phase = pod.ended.as_ref().map_or("ended", |ended| ended.phase);
-                Fate::Ended { message: format!("it had already terminated ({phase})") }
+            PodPresence::Gone => PodEvictionOutcome::Evicted,
+            PodPresence::Present(pod) if pod.deleting_at.is_none() => {
+                let phase = pod.terminated.as_ref().map_or("ended", |ended| ended.phase);
+                PodEvictionOutcome::Terminated { message: format!("it had already terminated ({phase})") }
             }
-            Sighting::Present(_) if since < HELD => {
-                return self.drive_on(seen).or(|| Move::wait_until(after(over_at, HELD)));
+            PodPresence::Present(_) if since < DELETION_TIMEOUT => {
+                return self
+                    .next_driver_write(seen)
+                    .or(|| EvictionAction::wait_until(after(over_at, DELETION_TIMEOUT)));
             }
-            Sighting::Present(pod) => {
+            PodPresence::Present(pod) => {
                 let held = if pod.has_finalizers { "it has finalizers" } else { "it has not been deleted yet" };
-                Fate::Ended { message: format!("its containers have terminated, but the pod still exists: {held}") }
+                PodEvictionOutcome::Terminated {
+                    message: format!("its containers have terminated, but the pod still exists: {held}"),
+                }
             }
         };
-        let last = self.drive_on(seen);
+        let last = self.next_driver_write(seen);
         if last.write.is_some() {
             return last;
         }
-        self.wish = Wish::Over(fate);
-        own.map_or(Move::nothing(), |own| self.forget(own))
+        self.desired = DesiredEviction::Finished(fate);
+        own.map_or(EvictionAction::nothing(), |own| self.delete_own_request(own))
     }
 
     /// Withdraws the request, waits for the responders to be canceled, then deletes the request.
-    fn stay(&mut self, own: Option<&RequestView>, why: &str, since: Timestamp, seen: &Seen<'_>) -> Move {
+    fn reconcile_withdraw(
+        &mut self,
+        own: Option<&RequestView>,
+        why: &str,
+        since: Timestamp,
+        seen: &EvictionObservation<'_>,
+    ) -> EvictionAction {
         let is_leaving = self.evictor.was_accepted || seen.pod.pod().is_some_and(|pod| pod.deleting_at.is_some());
         let fate = match seen.pod {
-            Sighting::Gone => Fate::Evicted,
-            Sighting::Present(pod) if is_leaving => Fate::Leaving { deadline: pod.deleting_at },
-            Sighting::Present(_) => Fate::Stays { message: why.to_owned() },
+            PodPresence::Gone => PodEvictionOutcome::Evicted,
+            PodPresence::Present(pod) if is_leaving => PodEvictionOutcome::Terminating { deadline: pod.deleting_at },
+            PodPresence::Present(_) => PodEvictionOutcome::NotEvicted { message: why.to_owned() },
         };
         let Some(own) = own.filter(|own| !own.deleting) else {
             // Try to cancel the active responder before the garbage collector deletes the Eviction.
             let canceled = self.cancel(seen);
             if canceled.write.is_none() {
-                self.wish = Wish::Over(fate);
+                self.desired = DesiredEviction::Finished(fate);
             }
             return canceled;
         };
         let is_evicted = seen.evictions.iter().any(|eviction| eviction.conditions.is_evicted());
         if own.intent == Intent::Eviction && !is_evicted {
-            return intend(own, Intent::Withdrawn);
+            return set_intent(own, Intent::Withdrawn);
         }
         let others_want = seen.requests.iter().any(RequestView::wants_eviction);
         let is_acknowledged = own.conditions.is_final() && own.observed_generation == Some(own.generation);
         let not_started = seen.evictions.is_empty();
-        if !is_evicted && !others_want && !is_acknowledged && !not_started && elapsed(since, seen.now) < WITHDRAWAL {
-            let next = if self.driving.is_some() { controller::next(&self.target, seen) } else { Move::nothing() };
-            return next.or(|| Move::wait_until(after(since, WITHDRAWAL)));
+        if !is_evicted
+            && !others_want
+            && !is_acknowledged
+            && !not_started
+            && elapsed(since, seen.now) < WITHDRAWAL_TIMEOUT
+        {
+            let next =
+                if self.driving.is_some() { controller::next(&self.target, seen) } else { EvictionAction::nothing() };
+            return next.or(|| EvictionAction::wait_until(after(since, WITHDRAWAL_TIMEOUT)));
         }
-        self.wish = Wish::Over(fate);
-        self.forget(own)
+        self.desired = DesiredEviction::Finished(fate);
+        self.delete_own_request(own)
     }
 
     /// In drive mode, cancels the active responder once no requester wants the eviction.
-    fn cancel(&self, seen: &Seen<'_>) -> Move {
+    fn cancel(&self, seen: &EvictionObservation<'_>) -> EvictionAction {
         if self.driving.is_none() || seen.requests.iter().any(RequestView::wants_eviction) {
-            return Move::nothing();
+            return EvictionAction::nothing();
         }
         let next = controller::next(&self.target, seen);
-        if matches!(next.write, Some(Write::Progress { .. })) { next } else { Move::nothing() }
+        if matches!(next.write, Some(Write::UpdateStatus { .. })) { next } else { EvictionAction::nothing() }
     }
 
-    fn forget(&mut self, own: &RequestView) -> Move {
-        self.forgotten = Some(own.uid.clone());
-        forget(own)
+    fn delete_own_request(&mut self, own: &RequestView) -> EvictionAction {
+        self.deleted_request_uid = Some(own.uid.clone());
+        delete_request(own)
     }
 
     /// In drive mode, updates labels and the other requesters' status after our request is gone. Activating the next
     /// responder is left to the remaining requesters.
-    fn tidy(&self, own: Option<&RequestView>, seen: &Seen<'_>) -> Move {
+    fn clean_up(&self, own: Option<&RequestView>, seen: &EvictionObservation<'_>) -> EvictionAction {
         // Retry a failed deletion.
-        if let Some(own) = own.filter(|own| !own.deleting && self.forgotten.as_ref() == Some(&own.uid)) {
-            return forget(own);
+        if let Some(own) = own.filter(|own| !own.deleting && self.deleted_request_uid.as_ref() == Some(&own.uid)) {
+            return delete_request(own);
         }
         if self.driving.is_none() || own.is_some() || seen.requests.is_empty() {
-            return Move::nothing();
+            return EvictionAction::nothing();
         }
         let next = controller::next(&self.target, seen);
         match next.write {
-            Some(Write::Refresh { .. } | Write::Answer { .. }) => next,
-            _ => Move::nothing(),
+            Some(Write::UpdateMetadata { .. } | Write::UpdateRequestStatus { .. }) => next,
+            _ => EvictionAction::nothing(),
         }
     }
 
     /// The controllers' next write in drive mode. The evictor goes first, because its final report saves the controller
     /// an interim status update.
-    fn drive_on(&self, seen: &Seen<'_>) -> Move {
+    fn next_driver_write(&self, seen: &EvictionObservation<'_>) -> EvictionAction {
         if self.driving.is_none() {
-            return Move::nothing();
+            return EvictionAction::nothing();
         }
         self.evictor.next(&self.target, seen).or(|| controller::next(&self.target, seen))
     }
 }
 
 /// Sets the intent without a resourceVersion precondition, since only the requester writes it.
-fn intend(own: &RequestView, intent: Intent) -> Move {
-    Move::write(Write::Intend { request: Handle { version: None, ..own.into() }, intent })
+fn set_intent(own: &RequestView, intent: Intent) -> EvictionAction {
+    EvictionAction::write(Write::SetIntent { request: EvictionObjectRef { version: None, ..own.into() }, intent })
 }
 
-fn forget(own: &RequestView) -> Move {
-    Move::write(Write::Forget { request: Handle { version: None, ..own.into() } })
+fn delete_request(own: &RequestView) -> EvictionAction {
+    EvictionAction::write(Write::DeleteRequest { request: EvictionObjectRef { version: None, ..own.into() } })
 }
 
 /// The reason the controllers will never evict this pod. After any other `Failed` reason they create a new `Eviction`.
-fn refusal(own: &RequestView, seen: &Seen<'_>) -> Option<String> {
+fn invalid_reason(own: &RequestView, seen: &EvictionObservation<'_>) -> Option<String> {
     let failed =
-        own.conditions.failed.as_ref().filter(|failed| failed.holds && &*failed.reason == "EvictionInvalid")?;
+        own.conditions.failed.as_ref().filter(|failed| failed.is_true && &*failed.reason == "EvictionInvalid")?;
     let is_current = own.observed_generation == Some(own.generation);
     let none_active = seen.evictions.iter().all(super::objects::EvictionView::is_final);
     (is_current && none_active).then(|| failed.message.to_string())
 }
 
 /// The field managers, other than kapr's, that have driven this pod's evictions.
-pub fn others(seen: &Seen<'_>) -> BTreeSet<Driver> {
+pub fn other_drivers(seen: &EvictionObservation<'_>) -> BTreeSet<Driver> {
     let all = seen.evictions.iter().flat_map(|eviction| &eviction.drivers);
     all.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
 }

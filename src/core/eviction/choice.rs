@@ -4,31 +4,31 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::case::{Case, REQUESTER};
+use super::case::{PodEviction, REQUESTER};
 use super::objects::{RequestView, Target, TargetPod};
 use crate::core::pod::PodView;
 use crate::core::resources::ContainerResources;
 use crate::core::time::elapsed;
 
 /// Requests left by earlier processes of this operator whose target is not in `pods`.
-pub fn left_behind<'a>(
+pub fn orphaned_requests<'a>(
     requests: &'a [RequestView],
     pods: &'a [TargetPod],
     operator: &'a str,
 ) -> impl Iterator<Item = &'a RequestView> {
     requests.iter().filter(move |request| {
-        let is_ours =
-            &*request.requester == REQUESTER && Case::new(request.target.clone(), operator).request == request.name;
+        let is_ours = &*request.requester == REQUESTER
+            && PodEviction::new(request.target.clone(), operator).request_name == request.name;
         is_ours && !pods.iter().any(|pod| pod.target.uid == request.target.uid)
     })
 }
 
 /// Maximum age at which an orphaned request takes precedence over a new pod with the same name.
-const RESUMED_WITHIN: Duration = Duration::from_hours(1);
+const RESUME_WINDOW: Duration = Duration::from_hours(1);
 
 /// Pod names resolved to targets.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Named {
+pub struct ResolvedPodNames {
     pub targets: Vec<Target>,
     /// Targets of a recently interrupted eviction whose name now belongs to a new pod. The new pod is not evicted
     /// unless the user asks again.
@@ -43,12 +43,12 @@ pub fn by_name(
     requests: &[RequestView],
     operator: &str,
     now: Timestamp,
-) -> Result<Named, Vec<String>> {
-    let (mut missing, mut named) = (Vec::new(), Named::default());
+) -> Result<ResolvedPodNames, Vec<String>> {
+    let (mut missing, mut named) = (Vec::new(), ResolvedPodNames::default());
     for name in names {
         let there = pods.iter().map(|pod| &pod.target).find(|target| *target.name == **name);
-        let left = left_behind(requests, pods, operator)
-            .filter(|request| there.is_none() || elapsed(request.created_at, now) < RESUMED_WITHIN);
+        let left = orphaned_requests(requests, pods, operator)
+            .filter(|request| there.is_none() || elapsed(request.created_at, now) < RESUME_WINDOW);
         let mut left = left.map(|request| &request.target);
         let list = if there.is_some() { &mut named.replaced } else { &mut named.targets };
         match (left.find(|target| *target.name == **name), there) {
@@ -64,7 +64,7 @@ pub fn by_name(
 
 /// All pods that have not terminated. Unready pods come first, since evicting them costs no availability.
 pub fn all(pods: &[TargetPod]) -> Vec<Target> {
-    let mut pods = pods.iter().filter(|pod| pod.ended.is_none()).collect::<Vec<_>>();
+    let mut pods = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
     pods.sort_by_key(|pod| (pod.ready, pod.target.name.clone()));
     pods.into_iter().map(|pod| pod.target.clone()).collect()
 }
@@ -83,15 +83,15 @@ pub fn off_target(targets: Vec<Target>, pods: &[PodView], recommendation: &Conta
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::eviction::tests::play::{Play, pod, target};
+    use crate::core::eviction::tests::play::{EvictionHarness, pod, target};
     use crate::core::pod::PodUid;
     use crate::core::time::after;
 
     /// A new pod has the name of the evicted one.
     #[test]
     fn a_name_resolves_to_an_interrupted_eviction_for_an_hour() {
-        let play = Play::begin(&[]);
-        let requests = play.world.requests().cloned().collect::<Vec<_>>();
+        let play = EvictionHarness::begin(&[]);
+        let requests = play.cache.requests().cloned().collect::<Vec<_>>();
         let mut successor = pod(&[]);
         successor.target.uid = PodUid::new("successor");
         let name = |pods: &[TargetPod], hours: u64| {
@@ -99,8 +99,11 @@ mod tests {
             by_name(&["web".to_owned()], pods, &requests, "me@here", now)
         };
         let pods = [successor];
-        assert_eq!(name(&pods, 0), Ok(Named { targets: Vec::new(), replaced: vec![target()] }));
-        assert_eq!(name(&pods, 2), Ok(Named { targets: vec![pods[0].target.clone()], replaced: Vec::new() }));
-        assert_eq!(name(&[], 2), Ok(Named { targets: vec![target()], replaced: Vec::new() }));
+        assert_eq!(name(&pods, 0), Ok(ResolvedPodNames { targets: Vec::new(), replaced: vec![target()] }));
+        assert_eq!(
+            name(&pods, 2),
+            Ok(ResolvedPodNames { targets: vec![pods[0].target.clone()], replaced: Vec::new() })
+        );
+        assert_eq!(name(&[], 2), Ok(ResolvedPodNames { targets: vec![target()], replaced: Vec::new() }));
     }
 }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Condition {
     /// The status is `True`.
-    pub holds: bool,
+    pub is_true: bool,
     pub reason: Box<str>,
     pub message: Box<str>,
     /// `lastTransitionTime`.
@@ -20,11 +20,11 @@ pub struct Conditions {
 
 impl Conditions {
     pub fn has_failed(&self) -> bool {
-        self.failed.as_ref().is_some_and(|condition| condition.holds)
+        self.failed.as_ref().is_some_and(|condition| condition.is_true)
     }
 
     pub fn is_evicted(&self) -> bool {
-        self.evicted.as_ref().is_some_and(|condition| condition.holds)
+        self.evicted.as_ref().is_some_and(|condition| condition.is_true)
     }
 
     /// Whether a condition is `True`. The API server rejects any later change.
@@ -33,11 +33,11 @@ impl Conditions {
     }
 
     /// The conditions after applying `verdict`. `lastTransitionTime` changes only with the status.
-    pub fn judged(&self, verdict: &Verdict, now: Timestamp) -> Self {
-        let (failed, evicted) = verdict.words();
-        let next = |old: Option<&Condition>, (holds, reason, message): Words| {
-            let since = old.filter(|old| old.holds == holds).map_or(now, |old| old.since);
-            Some(Condition { holds, reason, message, since })
+    pub fn with_verdict(&self, verdict: &EvictionVerdict, now: Timestamp) -> Self {
+        let (failed, evicted) = verdict.condition_values();
+        let next = |old: Option<&Condition>, (is_true, reason, message): ConditionValue| {
+            let since = old.filter(|old| old.is_true == is_true).map_or(now, |old| old.since);
+            Some(Condition { is_true, reason, message, since })
         };
         Self { failed: next(self.failed.as_ref(), failed), evicted: next(self.evicted.as_ref(), evicted) }
     }
@@ -46,7 +46,7 @@ impl Conditions {
     pub fn copied_to(&self, old: &Self, now: Timestamp) -> Self {
         let copy = |new: Option<&Condition>, old: Option<&Condition>| {
             let new = new?;
-            let since = old.filter(|old| old.holds == new.holds).map_or(now, |old| old.since);
+            let since = old.filter(|old| old.is_true == new.is_true).map_or(now, |old| old.since);
             Some(Condition { since, ..new.clone() })
         };
         Self {
@@ -57,11 +57,11 @@ impl Conditions {
 }
 
 /// Status, reason and message.
-type Words = (bool, Box<str>, Box<str>);
+type ConditionValue = (bool, Box<str>, Box<str>);
 
 /// The state that the two conditions express together.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum EvictionVerdict {
     Awaiting {
         message: &'static str,
     },
@@ -80,16 +80,16 @@ pub enum Verdict {
 pub const NO_EVICTION_YET: &str = "waiting for an Eviction to report on progress";
 
 /// Condition message while a terminated pod waits for the active responder's final report.
-pub const LAST_WORD: &str = "Target is evicted, but waiting for the last active responder update.";
+pub const AWAITING_FINAL_REPORT: &str = "Target is evicted, but waiting for the last active responder update.";
 
-impl Verdict {
+impl EvictionVerdict {
     /// The `Failed` and `TargetEvicted` values that the evictionrequest-controller writes.
-    fn words(&self) -> (Words, Words) {
+    fn condition_values(&self) -> (ConditionValue, ConditionValue) {
         let one = |holds: bool, reason: &str, message: &str| (holds, reason.into(), message.into());
         let failed = |reason: &str, message: &str| (one(true, reason, message), one(false, "EvictionFailed", ""));
         match self {
-            Self::Awaiting { message: LAST_WORD } => {
-                (one(false, "AwaitingEviction", ""), one(false, "AwaitingEviction", LAST_WORD))
+            Self::Awaiting { message: AWAITING_FINAL_REPORT } => {
+                (one(false, "AwaitingEviction", ""), one(false, "AwaitingEviction", AWAITING_FINAL_REPORT))
             }
             Self::Awaiting { message } => {
                 (one(false, "AwaitingEviction", message), one(false, "AwaitingEviction", message))

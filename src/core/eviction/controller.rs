@@ -7,38 +7,40 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::case::others;
-use super::conditions::{Conditions, LAST_WORD, NO_EVICTION_YET, Verdict};
-use super::frame::{new_frame, refreshed};
-use super::objects::{EvictionView, Intent, RequestView, Requester, ResponderView, Sighting, Target, Turn};
+use super::case::other_drivers;
+use super::conditions::{AWAITING_FINAL_REPORT, Conditions, EvictionVerdict, NO_EVICTION_YET};
+use super::frame::{new_metadata, updated_metadata};
+use super::objects::{
+    EvictionView, Intent, PodPresence, RequestView, Requester, ResponderState, ResponderView, Target,
+};
 use super::order::{EVICTOR, in_order};
-use super::seen::Seen;
-use super::write::{Move, Progress, TurnOf, Write};
+use super::seen::EvictionObservation;
+use super::write::{EvictionAction, EvictionStatusPatch, TargetResponderPatch, Write};
 use crate::core::time::{after, elapsed};
 
 /// A responder that sends no heartbeat for this long is interrupted.
-pub const LONGEST_SILENCE: Duration = Duration::from_mins(20);
+pub const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 
 /// Timeout for the active responder's final report after the pod has terminated.
-pub const LAST_WORD_WITHIN: Duration = Duration::from_secs(5);
+pub const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum length of `status.requesters`.
-const MOST_REQUESTERS: usize = 100;
+const MAX_REQUESTERS: usize = 100;
 
 /// The next write for this pod.
-pub fn next(target: &Target, seen: &Seen<'_>) -> Move {
+pub fn next(target: &Target, seen: &EvictionObservation<'_>) -> EvictionAction {
     let is_wanted = seen.requests.iter().any(RequestView::wants_eviction);
     let relevant = relevant(seen.evictions);
     let invalid = invalid(seen);
     let is_open = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
     if is_wanted && !is_open && invalid.is_none() {
-        return Move::write(Write::Create(new_frame(target, seen)));
+        return EvictionAction::write(Write::CreateEviction(new_metadata(target, seen)));
     }
     if !seen.requests.is_empty()
-        && let Some((eviction, frame)) =
-            seen.evictions.iter().find_map(|eviction| Some((eviction, refreshed(eviction, seen)?)))
+        && let Some((eviction, metadata)) =
+            seen.evictions.iter().find_map(|eviction| Some((eviction, updated_metadata(eviction, seen)?)))
     {
-        return Move::write(Write::Refresh { eviction: eviction.into(), frame });
+        return EvictionAction::write(Write::UpdateMetadata { eviction: eviction.into(), metadata });
     }
     let progress = seen.evictions.iter().filter(|eviction| !eviction.is_final()).map(|eviction| {
         if relevant.is_some_and(|relevant| relevant.uid == eviction.uid) {
@@ -47,13 +49,13 @@ pub fn next(target: &Target, seen: &Seen<'_>) -> Move {
             duplicate(eviction, seen)
         }
     });
-    let progress = progress.fold(Move::nothing(), |all, one| all.or(|| one));
-    progress.or(|| answer(relevant, invalid.as_ref(), seen))
+    let progress = progress.fold(EvictionAction::nothing(), |all, one| all.or(|| one));
+    progress.or(|| sync_request_status(relevant, invalid.as_ref(), seen))
 }
 
 /// Whether the controllers have pending work that they normally do at once, or only kapr has ever driven this eviction.
 /// If this persists, the cluster has no controllers.
-pub fn is_neglected(seen: &Seen<'_>) -> bool {
+pub fn is_stalled(seen: &EvictionObservation<'_>) -> bool {
     let unanswered = seen.requests.iter().any(|request| {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
     });
@@ -63,7 +65,7 @@ pub fn is_neglected(seen: &Seen<'_>) -> bool {
         active.completed_at.is_some() || is_silent_evictor
     };
     let mut open = open.peekable();
-    let is_ours = open.peek().is_some() && others(seen).is_empty();
+    let is_ours = open.peek().is_some() && other_drivers(seen).is_empty();
     unanswered || is_ours || open.filter_map(EvictionView::active).any(waits)
 }
 
@@ -84,122 +86,130 @@ pub fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
 }
 
 /// The reason no `Eviction` can be created for this pod.
-fn invalid(seen: &Seen<'_>) -> Option<Verdict> {
+fn invalid(seen: &EvictionObservation<'_>) -> Option<EvictionVerdict> {
     let message = match seen.pod {
-        Sighting::Gone if seen.evictions.is_empty() => "Target pod not found.",
-        Sighting::Present(pod) if pod.in_group => {
+        PodPresence::Gone if seen.evictions.is_empty() => "Target pod not found.",
+        PodPresence::Present(pod) if pod.has_scheduling_group => {
             "Target pod references a SchedulingGroup. Eviction is currently not supported."
         }
-        Sighting::Gone | Sighting::Present(_) => return None,
+        PodPresence::Gone | PodPresence::Present(_) => return None,
     };
-    Some(Verdict::Invalid { message: message.to_owned() })
+    Some(EvictionVerdict::Invalid { message: message.to_owned() })
 }
 
 /// Fails a duplicate `Eviction` that has not started.
-fn duplicate(eviction: &EvictionView, seen: &Seen<'_>) -> Move {
+fn duplicate(eviction: &EvictionView, seen: &EvictionObservation<'_>) -> EvictionAction {
     if !eviction.responders.is_empty() {
         // The API server rejects a final condition while a responder is active.
-        return Move::nothing();
+        return EvictionAction::nothing();
     }
-    let verdict = Verdict::Invalid { message: "Active Eviction already exists for the same target.".to_owned() };
-    let conditions = eviction.conditions.judged(&verdict, seen.now);
-    let progress = Progress { observed_generation: 1, conditions, requesters: Vec::new(), turns: Vec::new() };
-    Move::write(Write::Progress { eviction: eviction.into(), progress })
+    let verdict =
+        EvictionVerdict::Invalid { message: "Active Eviction already exists for the same target.".to_owned() };
+    let conditions = eviction.conditions.with_verdict(&verdict, seen.now);
+    let progress =
+        EvictionStatusPatch { observed_generation: 1, conditions, requesters: Vec::new(), responders: Vec::new() };
+    EvictionAction::write(Write::UpdateStatus { eviction: eviction.into(), progress })
 }
 
 /// The next status update of the relevant `Eviction`, or the time to requeue.
-fn progress(eviction: &EvictionView, seen: &Seen<'_>, is_wanted: bool) -> Move {
-    let had = eviction.responders.iter().map(|responder| TurnOf {
+fn progress(eviction: &EvictionView, seen: &EvictionObservation<'_>, is_wanted: bool) -> EvictionAction {
+    let had = eviction.responders.iter().map(|responder| TargetResponderPatch {
         name: responder.name.clone(),
         priority: responder.priority,
-        turn: responder.turn,
+        state: responder.state,
         started_at: responder.started_at,
     });
     let had = had.collect::<Vec<_>>();
-    let Transition { turns, verdict, wake_at } = match (seen.pod, invalid(seen)) {
-        (_, Some(verdict)) if had.is_empty() => Transition { turns: Vec::new(), verdict, wake_at: None },
-        (Sighting::Gone, _) if had.is_empty() => {
-            Transition { turns: Vec::new(), verdict: Verdict::Deleted, wake_at: None }
+    let Transition { responders, verdict, wake_at } = match (seen.pod, invalid(seen)) {
+        (_, Some(verdict)) if had.is_empty() => Transition { responders: Vec::new(), verdict, wake_at: None },
+        (PodPresence::Gone, _) if had.is_empty() => {
+            Transition { responders: Vec::new(), verdict: EvictionVerdict::Deleted, wake_at: None }
         }
-        (Sighting::Present(pod), _) if had.is_empty() => {
+        (PodPresence::Present(pod), _) if had.is_empty() => {
             let all = in_order(&pod.responders).into_iter();
-            let turns = all.map(|responder| TurnOf {
+            let responders = all.map(|responder| TargetResponderPatch {
                 name: responder.name,
                 priority: responder.priority,
-                turn: Turn::Inactive,
+                state: ResponderState::Inactive,
                 started_at: None,
             });
-            turn(eviction, turns.collect(), seen, is_wanted)
+            next_transition(eviction, responders.collect(), seen, is_wanted)
         }
-        _ => turn(eviction, had.clone(), seen, is_wanted),
+        _ => next_transition(eviction, had.clone(), seen, is_wanted),
     };
-    let conditions = eviction.conditions.judged(&verdict, seen.now);
+    let conditions = eviction.conditions.with_verdict(&verdict, seen.now);
     let requesters = requesters(seen.requests, &eviction.requesters);
-    let is_new = turns != had
+    let is_new = responders != had
         || conditions != eviction.conditions
         || requesters != eviction.requesters
         || eviction.observed_generation != Some(1);
     if !is_new {
-        return Move { write: None, wake_at };
+        return EvictionAction { write: None, requeue_at: wake_at };
     }
-    let progress = Progress { observed_generation: 1, conditions, requesters, turns };
-    Move { write: Some(Write::Progress { eviction: eviction.into(), progress }), wake_at }
+    let progress = EvictionStatusPatch { observed_generation: 1, conditions, requesters, responders };
+    EvictionAction { write: Some(Write::UpdateStatus { eviction: eviction.into(), progress }), requeue_at: wake_at }
 }
 
 /// The new responder states and conditions, and when to requeue.
 struct Transition {
-    turns: Vec<TurnOf>,
-    verdict: Verdict,
+    responders: Vec<TargetResponderPatch>,
+    verdict: EvictionVerdict,
     wake_at: Option<Timestamp>,
 }
 
 /// Computes one transition. Precedence: pod termination, then withdrawal, then responder progress.
-fn turn(eviction: &EvictionView, mut turns: Vec<TurnOf>, seen: &Seen<'_>, is_wanted: bool) -> Transition {
+fn next_transition(
+    eviction: &EvictionView,
+    mut responders: Vec<TargetResponderPatch>,
+    seen: &EvictionObservation<'_>,
+    is_wanted: bool,
+) -> Transition {
     let now = seen.now;
-    let active = turns.iter().position(|turn| turn.turn == Turn::Active);
+    let active = responders.iter().position(|turn| turn.state == ResponderState::Active);
     let is_complete = eviction.active().is_some_and(|responder| responder.completed_at.is_some());
-    if seen.pod.is_over() {
-        let ending = if seen.pod.pod().is_some() { Verdict::Terminal } else { Verdict::Deleted };
-        let deadline = after(seen.over_at.unwrap_or(now), LAST_WORD_WITHIN);
+    if seen.pod.is_terminated() {
+        let ending = if seen.pod.pod().is_some() { EvictionVerdict::Terminal } else { EvictionVerdict::Deleted };
+        let deadline = after(seen.terminated_at.unwrap_or(now), FINAL_REPORT_TIMEOUT);
         if let Some(active) = active {
             if !is_complete && now < deadline {
                 return Transition {
-                    turns,
-                    verdict: Verdict::Awaiting { message: LAST_WORD },
+                    responders,
+                    verdict: EvictionVerdict::Awaiting { message: AWAITING_FINAL_REPORT },
                     wake_at: Some(deadline),
                 };
             }
-            turns[active].turn = if is_complete { Turn::Completed } else { Turn::Interrupted };
+            responders[active].state =
+                if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
         }
-        return Transition { turns, verdict: ending, wake_at: None };
+        return Transition { responders, verdict: ending, wake_at: None };
     }
     if !is_wanted {
         if let Some(active) = active {
-            turns[active].turn = Turn::Canceled;
+            responders[active].state = ResponderState::Canceled;
         }
-        return Transition { turns, verdict: Verdict::Canceled, wake_at: None };
+        return Transition { responders, verdict: EvictionVerdict::Canceled, wake_at: None };
     }
     let mut wake_at = None;
     if let Some(active) = active {
-        let last_sign = eviction.active().and_then(ResponderView::last_sign).unwrap_or(now);
-        let is_silent = elapsed(last_sign, now) >= LONGEST_SILENCE;
+        let last_sign = eviction.active().and_then(ResponderView::last_heartbeat).unwrap_or(now);
+        let is_silent = elapsed(last_sign, now) >= HEARTBEAT_DEADLINE;
         if !is_complete && !is_silent {
-            let wake_at = Some(after(last_sign, LONGEST_SILENCE));
-            return Transition { turns, verdict: Verdict::Awaiting { message: "" }, wake_at };
+            let wake_at = Some(after(last_sign, HEARTBEAT_DEADLINE));
+            return Transition { responders, verdict: EvictionVerdict::Awaiting { message: "" }, wake_at };
         }
-        turns[active].turn = if is_complete { Turn::Completed } else { Turn::Interrupted };
+        responders[active].state = if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
     }
-    let verdict = match turns.iter_mut().find(|turn| turn.turn == Turn::Inactive) {
+    let verdict = match responders.iter_mut().find(|turn| turn.state == ResponderState::Inactive) {
         Some(next) => {
-            (next.turn, next.started_at) = (Turn::Active, Some(now));
-            wake_at = Some(after(now, LONGEST_SILENCE));
-            Verdict::Awaiting { message: "" }
+            (next.state, next.started_at) = (ResponderState::Active, Some(now));
+            wake_at = Some(after(now, HEARTBEAT_DEADLINE));
+            EvictionVerdict::Awaiting { message: "" }
         }
         // Record the last responder's end now, and `NoFurtherResponder` in the next write.
-        None if active.is_some() => Verdict::Awaiting { message: "" },
-        None => Verdict::NoFurtherResponder,
+        None if active.is_some() => EvictionVerdict::Awaiting { message: "" },
+        None => EvictionVerdict::NoFurtherResponder,
     };
-    Transition { turns, verdict, wake_at }
+    Transition { responders, verdict, wake_at }
 }
 
 /// `status.requesters`: current requesters by relevance, then past ones, deduplicated by name.
@@ -215,26 +225,32 @@ fn requesters(requests: &[RequestView], had: &[Requester]) -> Vec<Requester> {
             all.push(requester);
         }
     }
-    all.truncate(MOST_REQUESTERS);
+    all.truncate(MAX_REQUESTERS);
     all
 }
 
 /// Updates the status of the first request that is out of date.
-fn answer(relevant: Option<&EvictionView>, invalid: Option<&Verdict>, seen: &Seen<'_>) -> Move {
+fn sync_request_status(
+    relevant: Option<&EvictionView>,
+    invalid: Option<&EvictionVerdict>,
+    seen: &EvictionObservation<'_>,
+) -> EvictionAction {
     let now = seen.now;
-    let told = |request: &RequestView| -> Conditions {
+    let reported = |request: &RequestView| -> Conditions {
         match (relevant, invalid) {
             (Some(eviction), _) => eviction.conditions.copied_to(&request.conditions, now),
-            (None, Some(verdict)) => request.conditions.judged(verdict, now),
-            (None, None) => request.conditions.judged(&Verdict::Awaiting { message: NO_EVICTION_YET }, now),
+            (None, Some(verdict)) => request.conditions.with_verdict(verdict, now),
+            (None, None) => {
+                request.conditions.with_verdict(&EvictionVerdict::Awaiting { message: NO_EVICTION_YET }, now)
+            }
         }
     };
-    let answers = seen.requests.iter().filter(|request| !request.deleting).map(|request| (request, told(request)));
+    let answers = seen.requests.iter().filter(|request| !request.deleting).map(|request| (request, reported(request)));
     let mut news = answers.filter(|(request, conditions)| {
         *conditions != request.conditions || request.observed_generation != Some(request.generation)
     });
-    news.next().map_or(Move::nothing(), |(request, conditions)| {
+    news.next().map_or(EvictionAction::nothing(), |(request, conditions)| {
         let observed_generation = request.generation;
-        Move::write(Write::Answer { request: request.into(), observed_generation, conditions })
+        EvictionAction::write(Write::UpdateRequestStatus { request: request.into(), observed_generation, conditions })
     })
 }

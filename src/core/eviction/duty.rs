@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::objects::{EvictionView, ResponderView, Turn};
-use super::write::Report;
+use super::objects::{EvictionView, ResponderState, ResponderView};
+use super::write::ResponderReport;
 use crate::core::backoff::Backoff;
 use crate::core::time::{after, elapsed};
 
@@ -13,44 +13,44 @@ use crate::core::time::{after, elapsed};
 const HEARTBEAT: Duration = Duration::from_mins(3);
 
 /// Reports allowed per window. The API recommends one every 20 seconds on average; a burst keeps short tasks visible.
-const CLOSE_REPORTS: usize = 3;
-const CLOSE: Duration = Duration::from_mins(1);
+const REPORT_BURST: usize = 3;
+const REPORT_WINDOW: Duration = Duration::from_mins(1);
 
 const HOOK_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::from_mins(3) };
 const REPORT_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(20) };
 
 /// The API server only accepts a `completionTime` within 30 seconds of its clock.
-const PRESENT: Duration = Duration::from_secs(20);
+const MAX_COMPLETION_AGE: Duration = Duration::from_secs(20);
 
 /// The outcome of one hook run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ending {
+pub enum HookOutcome {
     Done,
     /// Temporary failure; retry.
-    Later,
+    Retry,
     /// Permanent failure; the next responder becomes active.
     Declined,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Work {
+enum HookState {
     /// Not started by this process.
-    Ahead,
+    NotStarted,
     Running,
-    Resting {
+    BackingOff {
         until: Timestamp,
     },
-    Over {
+    Finished {
         at: Timestamp,
     },
 }
 
 /// What to do next.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Next {
-    Report(Report),
+pub enum ResponderAction {
+    Report(ResponderReport),
     /// Start the hook. `attempt` counts from 1.
-    Begin {
+    Start {
         attempt: u32,
     },
     /// Stop the hook.
@@ -62,38 +62,38 @@ pub enum Next {
         until: Option<Timestamp>,
     },
     /// The responder is no longer active and its hook is not running.
-    Leave {
+    Exit {
         why: String,
     },
 }
 
 /// This responder's task in one Eviction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Duty {
+pub struct ResponderTask {
     responder: Box<str>,
     /// `None` once it was deleted.
     eviction: Option<EvictionView>,
-    work: Work,
+    hook: HookState,
     attempt: u32,
     message: String,
     expected_at: Option<Timestamp>,
     /// The last report that the API server accepted.
-    said: Option<Report>,
-    said_at: Vec<Timestamp>,
+    last_report: Option<ResponderReport>,
+    reported_at: Vec<Timestamp>,
     failures: u32,
-    silent_until: Option<Timestamp>,
+    backoff_until: Option<Timestamp>,
 }
 
 /// Whether `responder` is active in this Eviction and has not reported completion.
-pub fn is_our_turn(eviction: &EvictionView, responder: &str) -> bool {
+pub fn is_active_responder(eviction: &EvictionView, responder: &str) -> bool {
     !eviction.is_final() && active(eviction, responder).is_some_and(|mine| mine.completed_at.is_none())
 }
 
 fn active<'a>(eviction: &'a EvictionView, responder: &str) -> Option<&'a ResponderView> {
-    eviction.responder(responder).filter(|mine| mine.turn == Turn::Active)
+    eviction.responder(responder).filter(|mine| mine.state == ResponderState::Active)
 }
 
-impl Duty {
+impl ResponderTask {
     /// Creates the task. Work that an earlier process started is restarted.
     pub fn new(responder: &str, eviction: EvictionView) -> Self {
         let mine = eviction.responder(responder);
@@ -103,72 +103,81 @@ impl Duty {
             responder: responder.into(),
             expected_at: mine.and_then(|mine| mine.expected_at),
             eviction: Some(eviction),
-            work: Work::Ahead,
+            hook: HookState::NotStarted,
             attempt: 0,
             message: message.to_owned(),
-            said: None,
-            said_at: Vec::new(),
+            last_report: None,
+            reported_at: Vec::new(),
             failures: 0,
-            silent_until: None,
+            backoff_until: None,
         }
     }
 
-    pub fn next(&self, now: Timestamp) -> Next {
-        let (mine, why) = self.standing();
+    pub fn next(&self, now: Timestamp) -> ResponderAction {
+        let (mine, why) = self.active_entry();
         let Some(mine) = mine else {
-            return if self.work == Work::Running { Next::Stop { why } } else { Next::Leave { why } };
+            return if self.hook == HookState::Running {
+                ResponderAction::Stop { why }
+            } else {
+                ResponderAction::Exit { why }
+            };
         };
-        if mine.completed_at.is_some() && self.work != Work::Running {
-            return Next::Wait { until: None };
+        if mine.completed_at.is_some() && self.hook != HookState::Running {
+            return ResponderAction::Wait { until: None };
         }
-        if let Some(until) = self.silent_until.filter(|until| now < *until) {
-            return Next::Wait { until: Some(until) };
+        if let Some(until) = self.backoff_until.filter(|until| now < *until) {
+            return ResponderAction::Wait { until: Some(until) };
         }
         let report = self.report(mine, now);
-        let Some(said) = &self.said else { return Next::Report(report) };
-        match self.work {
-            Work::Over { .. } => return Next::Report(report),
-            Work::Ahead => return Next::Begin { attempt: self.attempt + 1 },
-            Work::Resting { until } if until <= now => return Next::Begin { attempt: self.attempt + 1 },
-            Work::Resting { .. } | Work::Running => {}
+        let Some(output) = &self.last_report else { return ResponderAction::Report(report) };
+        match self.hook {
+            HookState::Finished { .. } => return ResponderAction::Report(report),
+            HookState::NotStarted => return ResponderAction::Start { attempt: self.attempt + 1 },
+            HookState::BackingOff { until } if until <= now => {
+                return ResponderAction::Start { attempt: self.attempt + 1 };
+            }
+            HookState::BackingOff { .. } | HookState::Running => {}
         }
-        let beat = after(self.said_at.last().copied().unwrap_or(now), HEARTBEAT);
-        let has_changed = said.message != report.message || said.expected_at != report.expected_at;
-        let close = self.said_at.len().checked_sub(CLOSE_REPORTS).map(|first| after(self.said_at[first], CLOSE));
+        let beat = after(self.reported_at.last().copied().unwrap_or(now), HEARTBEAT);
+        let has_changed = output.message != report.message || output.expected_at != report.expected_at;
+        let close =
+            self.reported_at.len().checked_sub(REPORT_BURST).map(|first| after(self.reported_at[first], REPORT_WINDOW));
         let report_at = if has_changed { close.map_or(now, |at| at.min(beat)) } else { beat };
         if report_at <= now {
-            return Next::Report(report);
+            return ResponderAction::Report(report);
         }
-        let rest = if let Work::Resting { until } = self.work { Some(until) } else { None };
-        Next::Wait { until: rest.into_iter().chain([report_at]).min() }
+        let rest = if let HookState::BackingOff { until } = self.hook { Some(until) } else { None };
+        ResponderAction::Wait { until: rest.into_iter().chain([report_at]).min() }
     }
 
     /// Our status entry while we are active, otherwise the reason we are not.
-    fn standing(&self) -> (Option<&ResponderView>, String) {
+    fn active_entry(&self) -> (Option<&ResponderView>, String) {
         let Some(eviction) = &self.eviction else { return (None, "the Eviction was deleted".to_owned()) };
-        let turn = eviction.responder(&self.responder).map(|mine| mine.turn);
+        let turn = eviction.responder(&self.responder).map(|mine| mine.state);
         let why = match turn {
-            _ if eviction.conditions.evicted.as_ref().is_some_and(|evicted| evicted.holds) => "the pod was evicted",
-            Some(Turn::Canceled) => "the eviction was withdrawn",
-            Some(Turn::Interrupted) => "interrupted after missing the heartbeat deadline",
-            Some(Turn::Completed) => "the responder has completed",
-            Some(Turn::Active) if eviction.is_final() => "the eviction has finished",
-            Some(Turn::Active) => return (active(eviction, &self.responder), String::new()),
-            Some(Turn::Inactive) | None => "the responder is not active",
+            _ if eviction.conditions.evicted.as_ref().is_some_and(|evicted| evicted.is_true) => "the pod was evicted",
+            Some(ResponderState::Canceled) => "the eviction was withdrawn",
+            Some(ResponderState::Interrupted) => "interrupted after missing the heartbeat deadline",
+            Some(ResponderState::Completed) => "the responder has completed",
+            Some(ResponderState::Active) if eviction.is_final() => "the eviction has finished",
+            Some(ResponderState::Active) => return (active(eviction, &self.responder), String::new()),
+            Some(ResponderState::Inactive) | None => "the responder is not active",
         };
         (None, why.to_owned())
     }
 
     /// Our complete status entry. Server-side apply removes omitted fields.
-    fn report(&self, mine: &ResponderView, now: Timestamp) -> Report {
+    fn report(&self, mine: &ResponderView, now: Timestamp) -> ResponderReport {
         // The heartbeat must not go backwards if our clock lags.
         let now = [mine.started_at, mine.heartbeat_at].into_iter().flatten().fold(now, Timestamp::max);
-        let completed_at = match self.work {
-            Work::Over { at } if elapsed(at, now) < PRESENT => Some(at.max(mine.started_at.unwrap_or(at))),
-            Work::Over { .. } => Some(now),
-            Work::Ahead | Work::Running | Work::Resting { .. } => None,
+        let completed_at = match self.hook {
+            HookState::Finished { at } if elapsed(at, now) < MAX_COMPLETION_AGE => {
+                Some(at.max(mine.started_at.unwrap_or(at)))
+            }
+            HookState::Finished { .. } => Some(now),
+            HookState::NotStarted | HookState::Running | HookState::BackingOff { .. } => None,
         };
-        Report {
+        ResponderReport {
             name: self.responder.clone(),
             started_at: None,
             heartbeat_at: Some(now),
@@ -189,26 +198,26 @@ impl Duty {
     }
 
     /// Whether the hook has finished but its completion has not been stored.
-    pub fn owes_its_end(&self) -> bool {
-        let was_reported = self.said.as_ref().is_some_and(|said| said.completed_at.is_some());
+    pub fn has_unreported_completion(&self) -> bool {
+        let was_reported = self.last_report.as_ref().is_some_and(|output| output.completed_at.is_some());
         let mine = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
         let knows = was_reported || mine.is_some_and(|mine| mine.completed_at.is_some());
-        matches!(self.work, Work::Over { .. }) && !knows
+        matches!(self.hook, HookState::Finished { .. }) && !knows
     }
 
     /// Updates the cached Eviction; `None` if it was deleted.
-    pub fn seen(&mut self, eviction: Option<EvictionView>) {
+    pub fn set_eviction(&mut self, eviction: Option<EvictionView>) {
         self.eviction = eviction;
     }
 
-    pub fn begun(&mut self) {
+    pub fn on_hook_started(&mut self) {
         self.attempt += 1;
-        self.work = Work::Running;
+        self.hook = HookState::Running;
     }
 
     /// Handles a line of hook output. `expected: 10m` or `expected: TIME` sets the expected completion time; any other
     /// line becomes the status message.
-    pub fn line(&mut self, line: &str, now: Timestamp) {
+    pub fn on_output(&mut self, line: &str, now: Timestamp) {
         let line = line.trim();
         match line.strip_prefix("expected:").map(str::trim).and_then(|text| expected(text, now)) {
             Some(at) => self.expected_at = Some(at),
@@ -218,15 +227,15 @@ impl Duty {
     }
 
     /// Handles the end of a hook run. `message` explains a failure.
-    pub fn ended(&mut self, ending: Ending, message: &str, now: Timestamp) {
-        self.work = match ending {
-            Ending::Done | Ending::Declined => Work::Over { at: now },
-            Ending::Later => {
+    pub fn on_hook_finished(&mut self, ending: HookOutcome, message: &str, now: Timestamp) {
+        self.hook = match ending {
+            HookOutcome::Done | HookOutcome::Declined => HookState::Finished { at: now },
+            HookOutcome::Retry => {
                 let rest = HOOK_BACKOFF.delay(self.attempt.saturating_sub(1));
-                Work::Resting { until: after(now, rest) }
+                HookState::BackingOff { until: after(now, rest) }
             }
         };
-        if ending != Ending::Done {
+        if ending != HookOutcome::Done {
             message.clone_into(&mut self.message);
         } else if self.message.starts_with("begun") {
             "done".clone_into(&mut self.message);
@@ -234,22 +243,22 @@ impl Duty {
     }
 
     /// Records that the hook was stopped because the responder is no longer active.
-    pub fn stopped(&mut self) {
-        self.work = Work::Ahead;
+    pub fn on_hook_stopped(&mut self) {
+        self.hook = HookState::NotStarted;
     }
 
     /// Records an accepted report.
-    pub fn reported(&mut self, report: Report, now: Timestamp) {
-        self.said = Some(report);
-        self.said_at.push(now);
-        (self.failures, self.silent_until) = (0, None);
+    pub fn on_report_stored(&mut self, report: ResponderReport, now: Timestamp) {
+        self.last_report = Some(report);
+        self.reported_at.push(now);
+        (self.failures, self.backoff_until) = (0, None);
     }
 
     /// Backs off after a failed report.
-    pub fn unheard(&mut self, now: Timestamp) {
+    pub fn on_report_failed(&mut self, now: Timestamp) {
         let pause = REPORT_BACKOFF.delay(self.failures);
         self.failures += 1;
-        self.silent_until = Some(after(now, pause));
+        self.backoff_until = Some(after(now, pause));
     }
 }
 

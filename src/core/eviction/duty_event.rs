@@ -16,34 +16,36 @@ pub enum Event {
         /// Label selector of the pods; empty for all.
         selector: String,
     },
-    Turn(Box<TurnEvent>),
+    Turn(Box<ResponderTaskEvent>),
     Notice {
         level: Level,
         message: String,
     },
     /// The last event.
-    Result(Tally),
+    Result(ResponderTotals),
 }
 
 /// A state change of one responder task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct TurnEvent {
+pub struct ResponderTaskEvent {
     pub namespace: Box<str>,
     pub target: Target,
     /// Name of the Eviction.
     pub eviction: Box<str>,
-    pub state: DutyState,
+    pub state: ResponderTaskState,
     pub message: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub enum DutyState {
-    Begun,
+pub enum ResponderTaskState {
+    #[serde(rename = "Begun")]
+    Started,
     /// A line of hook output.
     Working,
     /// Waiting to retry.
-    Resting,
+    #[serde(rename = "Resting")]
+    Retrying,
     Done,
     /// The hook failed; the next responder becomes active.
     Declined,
@@ -54,11 +56,12 @@ pub enum DutyState {
 /// Totals at exit.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Tally {
+pub struct ResponderTotals {
     pub done: usize,
     pub declined: usize,
     pub stopped: usize,
     /// `NAMESPACE/NAME` of the pods for which this responder is still active, with no process serving them.
-    pub left: Vec<String>,
+    #[serde(rename = "left")]
+    pub unfinished: Vec<String>,
     pub exit_code: u8,
 }

@@ -46,14 +46,14 @@ pub enum Mode {
 }
 
 /// The first Kubernetes minor version with eviction controllers.
-const CONTROLLERS: u32 = 38;
+const CONTROLLERS_SINCE_MINOR: u32 = 38;
 
 impl Mode {
     /// The initial mode. Kubernetes 1.37 has the API but no controllers; if some run there anyway, kapr yields to them.
-    pub const fn first(is_served: bool, minor: u32, may_drive: bool) -> Self {
+    pub const fn initial(is_served: bool, minor: u32, may_drive: bool) -> Self {
         match (is_served, may_drive) {
             (false, _) => Self::Api,
-            (true, true) if minor < CONTROLLERS => Self::Drive,
+            (true, true) if minor < CONTROLLERS_SINCE_MINOR => Self::Drive,
             (true, _) => Self::Request,
         }
     }
@@ -142,10 +142,11 @@ pub struct BudgetView {
     pub expected: i64,
     /// The message of its condition if the disruption controller cannot compute the status.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub trouble: String,
+    #[serde(rename = "trouble")]
+    pub sync_error: String,
     /// Its `minAvailable` is an integer, so adding replicas allows disruptions.
     #[serde(skip)]
-    pub counts_pods: bool,
+    pub has_integer_min_available: bool,
     /// Its `unhealthyPodEvictionPolicy` is `AlwaysAllow`.
     #[serde(skip)]
     pub always_allows_unhealthy: bool,
@@ -158,7 +159,7 @@ impl BudgetView {
     }
 
     /// Whether it allows no disruption even with all pods ready.
-    pub const fn is_hopeless(&self) -> bool {
+    pub const fn always_blocks(&self) -> bool {
         self.allowed <= 0 && self.expected > 0 && self.needed >= self.expected
     }
 }

@@ -5,25 +5,25 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::objects::{EvictionView, ResponderView, Sighting, Target, TargetPod};
+use super::objects::{EvictionView, PodPresence, ResponderView, Target, TargetPod};
 use super::order::EVICTOR;
-use super::seen::Seen;
-use super::write::{Move, Report, Write};
+use super::seen::EvictionObservation;
+use super::write::{EvictionAction, ResponderReport, Write};
 use crate::core::time::after;
 
 /// Maximum interval between heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_mins(3);
 
 /// Backoff after a rejected eviction; doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_secs(5);
-const LONGEST_PAUSE: Duration = Duration::from_mins(10);
+const BACKOFF_INITIAL: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_mins(10);
 
 /// Delay before repeating an accepted eviction that the watch has not shown yet.
-const PATIENCE: Duration = Duration::from_secs(10);
+const ACCEPTED_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The response of the eviction subresource.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum EvictAnswer {
+pub enum EvictResponse {
     /// The pod is being deleted.
     Accepted,
     /// The pod no longer exists.
@@ -40,96 +40,103 @@ pub enum EvictAnswer {
 pub struct Evictor {
     next_try: Option<Timestamp>,
     /// The result of the last attempt, until it has been reported.
-    owed: Option<String>,
+    pending_message: Option<String>,
     /// The API server accepted the eviction, even if the watch has not shown it yet.
     pub was_accepted: bool,
 }
 
 impl Evictor {
     /// The next write, if the evictor is active.
-    pub fn next(&self, target: &Target, seen: &Seen<'_>) -> Move {
-        let turn = seen.evictions.iter().find_map(|eviction| Some((eviction, its_turn(eviction)?)));
-        let Some((eviction, entry)) = turn else { return Move::nothing() };
+    pub fn next(&self, target: &Target, seen: &EvictionObservation<'_>) -> EvictionAction {
+        let turn = seen.evictions.iter().find_map(|eviction| Some((eviction, active_entry(eviction)?)));
+        let Some((eviction, entry)) = turn else { return EvictionAction::nothing() };
         let report = |message: String, expected_at, completed_at| {
-            let heartbeat_at = entry.last_sign().max(Some(seen.now));
+            let heartbeat_at = entry.last_heartbeat().max(Some(seen.now));
             let name = entry.name.clone();
-            let report =
-                Report { name, started_at: entry.started_at, heartbeat_at, expected_at, completed_at, message };
-            Move::write(Write::Report { eviction: eviction.into(), report })
+            let report = ResponderReport {
+                name,
+                started_at: entry.started_at,
+                heartbeat_at,
+                expected_at,
+                completed_at,
+                message,
+            };
+            EvictionAction::write(Write::Report { eviction: eviction.into(), report })
         };
         let last_sign = entry.heartbeat_at;
         let heartbeat_due = last_sign.map_or(seen.now, |last| after(last, HEARTBEAT));
         match seen.pod {
-            pod if pod.is_over() => {
-                let now = entry.last_sign().max(Some(seen.now));
-                report(last_words(target, pod), now, now)
+            pod if pod.is_terminated() => {
+                let now = entry.last_heartbeat().max(Some(seen.now));
+                report(final_message(target, pod), now, now)
             }
-            Sighting::Present(pod) if pod.deleting_at.is_some() => {
-                let message = leaving(target, entry);
+            PodPresence::Present(pod) if pod.deleting_at.is_some() => {
+                let message = terminating_message(target, entry);
                 let expected = expected_end(pod, entry, seen.now);
                 let has_changed = *message != *entry.message || expected != entry.expected_at;
                 if has_changed || heartbeat_due <= seen.now {
                     return report(message, expected, None);
                 }
-                Move::wait_until(heartbeat_due)
+                EvictionAction::wait_until(heartbeat_due)
             }
-            Sighting::Gone | Sighting::Present(_) => {
-                if let Some(owed) = &self.owed {
+            PodPresence::Gone | PodPresence::Present(_) => {
+                if let Some(owed) = &self.pending_message {
                     return report(owed.clone(), None, None);
                 }
                 if self.next_try.is_none_or(|at| at <= seen.now) {
-                    return Move::write(Write::Evict(target.clone()));
+                    return EvictionAction::write(Write::Evict(target.clone()));
                 }
                 if last_sign.is_some() && heartbeat_due <= seen.now {
                     return report(entry.message.to_string(), None, None);
                 }
-                let wake_at = self.next_try.into_iter().chain(last_sign.map(|_| heartbeat_due)).min();
-                Move { write: None, wake_at }
+                let requeue_at = self.next_try.into_iter().chain(last_sign.map(|_| heartbeat_due)).min();
+                EvictionAction { write: None, requeue_at }
             }
         }
     }
 
     /// Clears the pending message once it is observed, so that it never overwrites another evictor's later message.
     #[must_use]
-    pub fn heard(self, seen: &Seen<'_>) -> Self {
-        let entry = seen.evictions.iter().find_map(its_turn);
+    pub fn observe(self, seen: &EvictionObservation<'_>) -> Self {
+        let entry = seen.evictions.iter().find_map(active_entry);
         let is_reported = |owed: &String| entry.is_some_and(|entry| **owed == *entry.message);
-        Self { owed: self.owed.filter(|owed| !is_reported(owed)), ..self }
+        Self { pending_message: self.pending_message.filter(|owed| !is_reported(owed)), ..self }
     }
 
     /// Handles the response to an eviction attempt.
     #[must_use]
-    pub fn answered(self, target: &Target, answer: &EvictAnswer, seen: &Seen<'_>) -> Self {
-        let entry = seen.evictions.iter().find_map(its_turn);
-        let before = self.owed.as_deref().or(entry.map(|entry| &*entry.message)).and_then(attempts).unwrap_or(0);
+    pub fn on_response(self, target: &Target, answer: &EvictResponse, seen: &EvictionObservation<'_>) -> Self {
+        let entry = seen.evictions.iter().find_map(active_entry);
+        let before =
+            self.pending_message.as_deref().or(entry.map(|entry| &*entry.message)).and_then(attempts).unwrap_or(0);
         let pod = &target.name;
         match answer {
-            EvictAnswer::Accepted => Self {
-                next_try: Some(after(seen.now, PATIENCE)),
+            EvictResponse::Accepted => Self {
+                next_try: Some(after(seen.now, ACCEPTED_RETRY_DELAY)),
                 was_accepted: true,
-                owed: Some(format!(
+                pending_message: Some(format!(
                     "\"{pod}\" pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
                 )),
             },
             // Not retried.
-            EvictAnswer::Denied { .. } => self,
-            EvictAnswer::Gone => Self { next_try: Some(after(seen.now, Duration::from_secs(1))), ..self },
-            EvictAnswer::Refused { message, retry_after } => {
+            EvictResponse::Denied { .. } => self,
+            EvictResponse::Gone => Self { next_try: Some(after(seen.now, Duration::from_secs(1))), ..self },
+            EvictResponse::Refused { message, retry_after } => {
                 let count = before.saturating_add(1);
-                let pause = pause_after(count).max(retry_after.unwrap_or_default());
-                let said = format!(
+                let pause = backoff_after(count).max(retry_after.unwrap_or_default());
+                let output = format!(
                     "\"{pod}\" pod deletion via the /eviction subresource failed (attempts={count}): {message}"
                 );
-                Self { next_try: Some(after(seen.now, pause)), owed: Some(said), ..self }
+                Self { next_try: Some(after(seen.now, pause)), pending_message: Some(output), ..self }
             }
         }
     }
 }
 
 /// The backoff after `attempts` rejections.
-pub fn pause_after(attempts: u32) -> Duration {
-    let doubled = 2_u32.checked_pow(attempts.saturating_sub(1)).and_then(|factor| FIRST_PAUSE.checked_mul(factor));
-    doubled.unwrap_or(LONGEST_PAUSE).min(LONGEST_PAUSE)
+pub fn backoff_after(attempts: u32) -> Duration {
+    let doubled = 2_u32.checked_pow(attempts.saturating_sub(1)).and_then(|factor| BACKOFF_INITIAL.checked_mul(factor));
+    doubled.unwrap_or(BACKOFF_MAX).min(BACKOFF_MAX)
 }
 
 /// Parses the attempt count from a status message: `… (attempts=3): …`.
@@ -139,13 +146,13 @@ pub fn attempts(message: &str) -> Option<u32> {
 }
 
 /// The evictor's status entry while it is active and has not completed.
-fn its_turn(eviction: &EvictionView) -> Option<&ResponderView> {
+fn active_entry(eviction: &EvictionView) -> Option<&ResponderView> {
     let active = eviction.active().filter(|responder| &*responder.name == EVICTOR)?;
     (!eviction.is_final() && active.completed_at.is_none()).then_some(active)
 }
 
 /// The status message for a terminating pod. It keeps any mention of the eviction subresource.
-fn leaving(target: &Target, entry: &ResponderView) -> String {
+fn terminating_message(target: &Target, entry: &ResponderView) -> String {
     let via = if entry.message.contains("marked for deletion via") { " via the /eviction subresource" } else { "" };
     format!("\"{}\" pod has been marked for deletion{via} and is being terminated gracefully", target.name)
 }
@@ -156,15 +163,16 @@ fn expected_end(pod: &TargetPod, entry: &ResponderView, now: Timestamp) -> Optio
     if end > now { Some(end) } else { entry.expected_at.or(Some(now)) }
 }
 
-fn last_words(target: &Target, pod: &Sighting) -> String {
+fn final_message(target: &Target, pod: &PodPresence) -> String {
     let name = &target.name;
-    let phase =
-        |pod: &TargetPod| pod.ended.as_ref().map_or(String::new(), |ended| format!(" (pod phase=\"{}\")", ended.phase));
+    let phase = |pod: &TargetPod| {
+        pod.terminated.as_ref().map_or(String::new(), |ended| format!(" (pod phase=\"{}\")", ended.phase))
+    };
     match pod {
-        Sighting::Gone => format!("\"{name}\" pod has been deleted and fully terminated"),
-        Sighting::Present(pod) if pod.deleting_at.is_some() => {
+        PodPresence::Gone => format!("\"{name}\" pod has been deleted and fully terminated"),
+        PodPresence::Present(pod) if pod.deleting_at.is_some() => {
             format!("\"{name}\" pod has been deleted and fully terminated{}", phase(pod))
         }
-        Sighting::Present(pod) => format!("\"{name}\" pod has been fully terminated{}", phase(pod)),
+        PodPresence::Present(pod) => format!("\"{name}\" pod has been fully terminated{}", phase(pod)),
     }
 }

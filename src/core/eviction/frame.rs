@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use super::objects::{EvictionView, Owner, RequestView, Target};
 use super::order::in_order;
-use super::seen::{Seen, World};
-use super::write::Frame;
+use super::seen::{EvictionCache, EvictionObservation};
+use super::write::EvictionMetadata;
 
 const REQUESTER: &str = "requester";
 const RESPONDER: &str = "responder";
 const BOTH: &str = "requester-responder";
 
 /// Maximum length of an object name.
-const LONGEST_NAME: usize = 253;
+const MAX_NAME_LEN: usize = 253;
 
 /// The metadata of a new `Eviction` for this pod.
-pub fn new_frame(target: &Target, seen: &Seen<'_>) -> Frame {
-    Frame {
-        name: next_name(&target.name, seen.world),
+pub fn new_metadata(target: &Target, seen: &EvictionObservation<'_>) -> EvictionMetadata {
+    EvictionMetadata {
+        name: next_name(&target.name, seen.cache),
         target: target.clone(),
         labels: labels(seen, None),
         owners: owners(seen.requests, &[]),
@@ -25,7 +25,7 @@ pub fn new_frame(target: &Target, seen: &Seen<'_>) -> Frame {
 }
 
 /// The desired metadata of an existing `Eviction`; `None` if it is up to date.
-pub fn refreshed(eviction: &EvictionView, seen: &Seen<'_>) -> Option<Frame> {
+pub fn updated_metadata(eviction: &EvictionView, seen: &EvictionObservation<'_>) -> Option<EvictionMetadata> {
     let labels = labels(seen, Some(eviction));
     let owners = owners(seen.requests, &eviction.owners);
     let own = |value: &String| [REQUESTER, BOTH].contains(&value.as_str());
@@ -34,11 +34,11 @@ pub fn refreshed(eviction: &EvictionView, seen: &Seen<'_>) -> Option<Frame> {
     if !stale && !missing && owners.len() == eviction.owners.len() {
         return None;
     }
-    Some(Frame { name: eviction.name.clone(), target: eviction.target.clone(), labels, owners })
+    Some(EvictionMetadata { name: eviction.name.clone(), target: eviction.target.clone(), labels, owners })
 }
 
 /// One label per requester and responder. Once the pod is gone, the responders are read from the existing labels.
-fn labels(seen: &Seen<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, String> {
+fn labels(seen: &EvictionObservation<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, String> {
     let responders = match (seen.pod.pod(), eviction) {
         (Some(pod), _) => in_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect(),
         (None, Some(eviction)) => {
@@ -68,10 +68,10 @@ fn owners(requests: &[RequestView], had: &[Owner]) -> Vec<Owner> {
 }
 
 /// `pod-N-POD`, with `N` above that of every `Eviction` of this name pattern in the namespace, whatever its target.
-fn next_name(pod: &str, world: &World) -> Box<str> {
+fn next_name(pod: &str, world: &EvictionCache) -> Box<str> {
     let name = |number: u64| {
         let whole = format!("pod-{number}-{pod}");
-        whole[..whole.len().min(LONGEST_NAME)].trim_end_matches(['-', '.']).to_owned()
+        whole[..whole.len().min(MAX_NAME_LEN)].trim_end_matches(['-', '.']).to_owned()
     };
     let number = |taken: &str| {
         let number = taken.strip_prefix("pod-")?.split('-').next()?.parse::<u64>().ok()?;

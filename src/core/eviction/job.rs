@@ -4,20 +4,20 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct JobView {
     /// `backoffLimit`, or `backoffLimitPerIndex`.
-    pub bears: i64,
+    pub backoff_limit: i64,
     /// Pods that have failed.
     pub failed: i64,
     /// The limit applies per index, and each index has one pod.
-    pub by_index: bool,
+    pub per_index: bool,
     /// Its `podFailurePolicy` ignores disruptions.
-    pub forgives: bool,
+    pub ignores_disruptions: bool,
 }
 
 impl JobView {
     /// Whether evicting this many pods fails the Job. Each evicted pod counts as a failure.
-    pub const fn ends_without(&self, pods: i64) -> bool {
-        let pods = if self.by_index && pods > 1 { 1 } else { pods };
-        !self.forgives && self.failed + pods > self.bears
+    pub const fn fails_if_evicting(&self, pods: i64) -> bool {
+        let pods = if self.per_index && pods > 1 { 1 } else { pods };
+        !self.ignores_disruptions && self.failed + pods > self.backoff_limit
     }
 }
 
@@ -33,19 +33,19 @@ mod tests {
     #[case::two_of_it_leave(1, 0, 2, true)]
     #[case::the_last_one_was_used(6, 6, 1, true)]
     fn a_job_fails_when_it_exceeds_its_backoff_limit(
-        #[case] bears: i64,
+        #[case] backoff_limit: i64,
         #[case] failed: i64,
         #[case] pods: i64,
         #[case] ends: bool,
     ) {
-        let job = JobView { bears, failed, ..JobView::default() };
-        assert_eq!(job.ends_without(pods), ends);
-        assert!(!JobView { forgives: true, ..job }.ends_without(pods));
+        let job = JobView { backoff_limit, failed, ..JobView::default() };
+        assert_eq!(job.fails_if_evicting(pods), ends);
+        assert!(!JobView { ignores_disruptions: true, ..job }.fails_if_evicting(pods));
     }
 
     #[test]
     fn an_indexed_job_has_a_limit_per_index() {
-        assert!(!JobView { bears: 1, by_index: true, ..JobView::default() }.ends_without(5));
-        assert!(JobView { by_index: true, ..JobView::default() }.ends_without(5));
+        assert!(!JobView { backoff_limit: 1, per_index: true, ..JobView::default() }.fails_if_evicting(5));
+        assert!(JobView { per_index: true, ..JobView::default() }.fails_if_evicting(5));
     }
 }

@@ -28,29 +28,29 @@ pub struct TargetPod {
     /// UID of its controller.
     pub owner_uid: Option<Arc<str>>,
     /// `None` for bare pods and Job pods, since a Job stops replacing pods when it finishes.
-    pub keeper: Option<Keeper>,
+    pub controller: Option<ControllerRef>,
     /// Name of the owning Job.
     pub job: Option<Box<str>>,
     /// Names of its `emptyDir` volumes.
-    pub scratch: Vec<Box<str>>,
+    pub empty_dirs: Vec<Box<str>>,
     /// The scheduler's message if the pod is unschedulable.
     pub unschedulable: Option<Box<str>>,
     pub labels: BTreeMap<String, String>,
     pub ready: bool,
     /// Set once the phase is `Succeeded` or `Failed`.
-    pub ended: Option<Ended>,
+    pub terminated: Option<PodTermination>,
     /// `metadata.deletionTimestamp`: the end of the grace period.
     pub deleting_at: Option<Timestamp>,
     pub has_finalizers: bool,
     /// `spec.evictionResponders`, without the evictor.
     pub responders: Vec<Responder>,
     /// Whether `spec.schedulingGroup` is set. Kubernetes cannot evict such pods yet.
-    pub in_group: bool,
+    pub has_scheduling_group: bool,
 }
 
 /// The controller that replaces an evicted pod.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Keeper {
+pub enum ControllerRef {
     /// For a Deployment's pod this is the Deployment, because a rollout creates the replacement in another
     /// `ReplicaSet`.
     Workload(WorkloadRef),
@@ -60,7 +60,7 @@ pub enum Keeper {
 
 /// The terminal state of a pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Ended {
+pub struct PodTermination {
     /// `Succeeded` or `Failed`.
     pub phase: &'static str,
     /// When the last container terminated; `None` unless every container reports it.
@@ -69,13 +69,13 @@ pub struct Ended {
 
 /// Whether the target pod exists.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Sighting {
+pub enum PodPresence {
     Present(Box<TargetPod>),
     /// No pod has this name and UID.
     Gone,
 }
 
-impl Sighting {
+impl PodPresence {
     pub fn pod(&self) -> Option<&TargetPod> {
         match self {
             Self::Present(pod) => Some(pod),
@@ -84,8 +84,8 @@ impl Sighting {
     }
 
     /// Whether the pod has terminated or is gone.
-    pub fn is_over(&self) -> bool {
-        self.pod().is_none_or(|pod| pod.ended.is_some())
+    pub fn is_terminated(&self) -> bool {
+        self.pod().is_none_or(|pod| pod.terminated.is_some())
     }
 }
 
@@ -162,7 +162,7 @@ pub struct Requester {
 
 /// A responder's state in `status.targetResponders`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub enum Turn {
+pub enum ResponderState {
     /// Not activated.
     Inactive,
     Active,
@@ -181,7 +181,7 @@ pub struct ResponderView {
     pub name: Box<str>,
     pub priority: i32,
     #[serde(rename = "state")]
-    pub turn: Turn,
+    pub state: ResponderState,
     pub started_at: Option<Timestamp>,
     pub heartbeat_at: Option<Timestamp>,
     /// The expected completion time.
@@ -196,7 +196,7 @@ impl ResponderView {
         Self {
             name: responder.name,
             priority: responder.priority,
-            turn: Turn::Inactive,
+            state: ResponderState::Inactive,
             started_at: None,
             heartbeat_at: None,
             expected_at: None,
@@ -206,7 +206,7 @@ impl ResponderView {
     }
 
     /// The last heartbeat, or else the start time.
-    pub fn last_sign(&self) -> Option<Timestamp> {
+    pub fn last_heartbeat(&self) -> Option<Timestamp> {
         self.heartbeat_at.or(self.started_at)
     }
 }
@@ -219,7 +219,7 @@ impl EvictionView {
 
     /// The active responder.
     pub fn active(&self) -> Option<&ResponderView> {
-        self.responders.iter().find(|responder| responder.turn == Turn::Active)
+        self.responders.iter().find(|responder| responder.state == ResponderState::Active)
     }
 
     pub fn responder(&self, name: &str) -> Option<&ResponderView> {

@@ -12,38 +12,41 @@ use crate::core::pod::PodUid;
 /// The outcome for one pod.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "outcome", rename_all_fields = "camelCase")]
-pub enum Fate {
+pub enum PodEvictionOutcome {
     /// The pod is gone.
     Evicted,
     /// Its containers have terminated, but the object still exists.
-    Ended { message: String },
+    #[serde(rename = "Ended")]
+    Terminated { message: String },
     /// It was evicted and is still terminating.
-    Leaving {
+    #[serde(rename = "Leaving")]
+    Terminating {
         /// The end of its grace period, if the deletion was already observed.
         #[serde(skip_serializing_if = "Option::is_none")]
         deadline: Option<Timestamp>,
     },
     /// The eviction was withdrawn before the pod was deleted.
-    Stays { message: String },
+    #[serde(rename = "Stays")]
+    NotEvicted { message: String },
     /// It cannot be evicted.
     Refused { message: String },
 }
 
-impl Fate {
+impl PodEvictionOutcome {
     /// The pod does not run any more.
     pub const fn is_evicted(&self) -> bool {
-        matches!(self, Self::Evicted | Self::Ended { .. })
+        matches!(self, Self::Evicted | Self::Terminated { .. })
     }
 
     pub const fn is_terminating(&self) -> bool {
-        matches!(self, Self::Leaving { .. })
+        matches!(self, Self::Terminating { .. })
     }
 
     pub fn message(&self) -> String {
         match self {
-            Self::Evicted | Self::Leaving { deadline: None } => String::new(),
-            Self::Leaving { deadline: Some(deadline) } => format!("grace period until {deadline}"),
-            Self::Ended { message } | Self::Stays { message } | Self::Refused { message } => message.clone(),
+            Self::Evicted | Self::Terminating { deadline: None } => String::new(),
+            Self::Terminating { deadline: Some(deadline) } => format!("grace period until {deadline}"),
+            Self::Terminated { message } | Self::NotEvicted { message } | Self::Refused { message } => message.clone(),
         }
     }
 }
@@ -51,7 +54,7 @@ impl Fate {
 /// The reason the command stopped early.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "reason", rename_all_fields = "camelCase")]
-pub enum Stop {
+pub enum EvictStopReason {
     Interrupted {
         signal: i32,
     },
@@ -72,7 +75,7 @@ pub struct EvictResult {
     pub namespace: String,
     pub mode: Mode,
     /// Set if the command stopped early.
-    pub stopped: Option<Stop>,
+    pub stopped: Option<EvictStopReason>,
     pub pods: Vec<PodResult>,
 }
 
@@ -92,24 +95,24 @@ pub struct PodResult {
     pub uid: PodUid,
     pub node: Option<Arc<str>>,
     #[serde(flatten)]
-    pub fate: Fate,
+    pub outcome: PodEvictionOutcome,
 }
 
 /// The overall outcome and exit code.
-pub fn conclude(pods: &[PodResult], stopped: Option<&Stop>) -> (Outcome, Exit) {
-    let left = pods.iter().filter(|pod| pod.fate.is_evicted()).count();
+pub fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) -> (Outcome, Exit) {
+    let left = pods.iter().filter(|pod| pod.outcome.is_evicted()).count();
     let outcome = match left {
         _ if left == pods.len() => Outcome::Evicted,
-        0 if !pods.iter().any(|pod| pod.fate.is_terminating()) => Outcome::NotEvicted,
+        0 if !pods.iter().any(|pod| pod.outcome.is_terminating()) => Outcome::NotEvicted,
         _ => Outcome::PartlyEvicted,
     };
     let exit = match (outcome, stopped) {
         (Outcome::Evicted, _) => Exit::Done,
-        (_, Some(Stop::Interrupted { signal: 2 })) => Exit::Interrupted,
-        (_, Some(Stop::Interrupted { .. })) => Exit::Terminated,
-        (_, Some(Stop::TimedOut)) => Exit::TimedOut,
-        (Outcome::PartlyEvicted, _) => Exit::DoneExcept,
-        (Outcome::NotEvicted, _) => Exit::RefusedBefore,
+        (_, Some(EvictStopReason::Interrupted { signal: 2 })) => Exit::Interrupted,
+        (_, Some(EvictStopReason::Interrupted { .. })) => Exit::Terminated,
+        (_, Some(EvictStopReason::TimedOut)) => Exit::TimedOut,
+        (Outcome::PartlyEvicted, _) => Exit::PartiallyDone,
+        (Outcome::NotEvicted, _) => Exit::Refused,
     };
     (outcome, exit)
 }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::objects::{EvictionView, RequestView, Sighting, Target, TargetPod};
+use super::objects::{EvictionView, PodPresence, RequestView, Target, TargetPod};
 use crate::core::pod::PodUid;
 
 /// The observed objects, by target pod UID.
 #[derive(Clone, Debug, Default)]
-pub struct World {
-    pods: BTreeMap<PodUid, Known>,
+pub struct EvictionCache {
+    pods: BTreeMap<PodUid, CachedTargetPod>,
     requests: BTreeMap<PodUid, Vec<RequestView>>,
     evictions: BTreeMap<PodUid, Vec<EvictionView>>,
     /// UIDs of deleted objects, so that a late write response cannot restore them.
@@ -20,90 +20,90 @@ pub struct World {
 }
 
 #[derive(Clone, Debug)]
-struct Known {
-    sighting: Sighting,
+struct CachedTargetPod {
+    presence: PodPresence,
     /// When the pod terminated.
-    over_at: Option<Timestamp>,
+    terminated_at: Option<Timestamp>,
 }
 
 /// The observed state for one pod.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen<'a> {
+pub struct EvictionObservation<'a> {
     pub now: Timestamp,
-    pub pod: &'a Sighting,
+    pub pod: &'a PodPresence,
     /// When the pod terminated; `None` while it runs.
-    pub over_at: Option<Timestamp>,
+    pub terminated_at: Option<Timestamp>,
     pub requests: &'a [RequestView],
     pub evictions: &'a [EvictionView],
     /// The whole cache, needed to number new `Eviction`s.
-    pub world: &'a World,
+    pub cache: &'a EvictionCache,
 }
 
-impl World {
+impl EvictionCache {
     /// Adds or updates a pod, ignoring stale versions.
-    pub fn see_pod(&mut self, pod: TargetPod, now: Timestamp) {
+    pub fn update_pod(&mut self, pod: TargetPod, now: Timestamp) {
         let uid = pod.target.uid.clone();
         let known = self.pods.get(&uid);
-        let is_old = known.is_some_and(|known| match &known.sighting {
-            Sighting::Present(last) => is_older(&pod.version, &last.version),
-            Sighting::Gone => true,
+        let is_old = known.is_some_and(|known| match &known.presence {
+            PodPresence::Present(last) => is_older(&pod.version, &last.version),
+            PodPresence::Gone => true,
         });
         if is_old {
             return;
         }
-        let ended = pod.ended.as_ref().map(|ended| ended_at(&pod, ended.at, now));
-        let over_at = known.and_then(|known| known.over_at).or(ended);
-        self.pods.insert(uid, Known { sighting: Sighting::Present(Box::new(pod)), over_at });
+        let ended = pod.terminated.as_ref().map(|ended| ended_at(&pod, ended.at, now));
+        let terminated_at = known.and_then(|known| known.terminated_at).or(ended);
+        self.pods.insert(uid, CachedTargetPod { presence: PodPresence::Present(Box::new(pod)), terminated_at });
     }
 
     /// Marks a pod as gone.
-    pub fn lose_pod(&mut self, uid: &PodUid, now: Timestamp) {
+    pub fn remove_pod(&mut self, uid: &PodUid, now: Timestamp) {
         let known = self.pods.get(uid);
-        let over_at = known.and_then(|known| known.over_at).or_else(|| {
-            let last = known.and_then(|known| known.sighting.pod());
+        let terminated_at = known.and_then(|known| known.terminated_at).or_else(|| {
+            let last = known.and_then(|known| known.presence.pod());
             Some(last.map_or(now, |pod| ended_at(pod, None, now)))
         });
-        self.pods.insert(uid.clone(), Known { sighting: Sighting::Gone, over_at });
+        self.pods.insert(uid.clone(), CachedTargetPod { presence: PodPresence::Gone, terminated_at });
     }
 
     /// Stores a request from a write response.
-    pub fn wrote_request(&mut self, request: RequestView) {
+    pub fn store_written_request(&mut self, request: RequestView) {
         let uid = request.uid.clone();
         let is_new = !self.requests().any(|known| known.uid == uid);
-        self.see_request(request);
+        self.update_request(request);
         if is_new {
             self.unlisted.insert(uid);
         }
     }
 
     /// Stores an `Eviction` from a write response.
-    pub fn wrote_eviction(&mut self, eviction: EvictionView) {
+    pub fn store_written_eviction(&mut self, eviction: EvictionView) {
         let uid = eviction.uid.clone();
         let is_new = !self.evictions().any(|known| known.uid == uid);
-        self.see_eviction(eviction);
+        self.update_eviction(eviction);
         if is_new {
             self.unlisted.insert(uid);
         }
     }
 
-    pub fn see_request(&mut self, request: RequestView) {
+    pub fn update_request(&mut self, request: RequestView) {
         self.unlisted.remove(&request.uid);
         if !self.deleted.contains(&request.uid) {
             let list = self.requests.entry(request.target.uid.clone()).or_default();
-            keep(list, request, |request| (&request.uid, &request.version));
+            upsert(list, request, |request| (&request.uid, &request.version));
         }
     }
 
-    pub fn see_eviction(&mut self, eviction: EvictionView) {
+    pub fn update_eviction(&mut self, eviction: EvictionView) {
         self.unlisted.remove(&eviction.uid);
         if !self.deleted.contains(&eviction.uid) {
             let list = self.evictions.entry(eviction.target.uid.clone()).or_default();
-            keep(list, eviction, |eviction| (&eviction.uid, &eviction.version));
+            upsert(list, eviction, |eviction| (&eviction.uid, &eviction.version));
         }
     }
 
     /// Removes a deleted `EvictionRequest` or `Eviction`. Returns its target pod's UID if it was cached.
-    pub fn lose_object(&mut self, uid: &str) -> Option<PodUid> {
+    pub fn mark_deleted(&mut self, uid: &str) -> Option<PodUid> {
         self.deleted.insert(uid.into());
         self.drop_object(uid)
     }
@@ -114,12 +114,12 @@ impl World {
     }
 
     /// Handles a cached object that a list lacks.
-    fn miss_object(&mut self, uid: &str) {
+    fn remove_unlisted(&mut self, uid: &str) {
         if self.unlisted.contains(uid) {
             // If it is newer than the list, the watch delivers it again.
             self.drop_object(uid);
         } else {
-            self.lose_object(uid);
+            self.mark_deleted(uid);
         }
     }
 
@@ -133,28 +133,28 @@ impl World {
     }
 
     /// Replaces the requests with a full list.
-    pub fn list_requests(&mut self, requests: Vec<RequestView>) {
+    pub fn replace_requests(&mut self, requests: Vec<RequestView>) {
         let there = requests.iter().map(|request| request.uid.clone()).collect::<BTreeSet<_>>();
         let known = self.requests.values().flatten().map(|request| request.uid.clone());
         let gone = known.filter(|uid| !there.contains(uid)).collect::<Vec<_>>();
         for uid in &gone {
-            self.miss_object(uid);
+            self.remove_unlisted(uid);
         }
         for request in requests {
-            self.see_request(request);
+            self.update_request(request);
         }
     }
 
     /// Replaces the `Eviction`s with a full list.
-    pub fn list_evictions(&mut self, evictions: Vec<EvictionView>) {
+    pub fn replace_evictions(&mut self, evictions: Vec<EvictionView>) {
         let there = evictions.iter().map(|eviction| eviction.uid.clone()).collect::<BTreeSet<_>>();
         let known = self.evictions.values().flatten().map(|eviction| eviction.uid.clone());
         let gone = known.filter(|uid| !there.contains(uid)).collect::<Vec<_>>();
         for uid in &gone {
-            self.miss_object(uid);
+            self.remove_unlisted(uid);
         }
         for eviction in evictions {
-            self.see_eviction(eviction);
+            self.update_eviction(eviction);
         }
     }
 
@@ -163,15 +163,15 @@ impl World {
         self.deleted.len()
     }
 
-    pub fn of(&self, target: &Target, now: Timestamp) -> Seen<'_> {
+    pub fn observe(&self, target: &Target, now: Timestamp) -> EvictionObservation<'_> {
         let known = self.pods.get(&target.uid);
-        Seen {
+        EvictionObservation {
             now,
-            pod: known.map_or(&Sighting::Gone, |known| &known.sighting),
-            over_at: known.and_then(|known| known.over_at),
+            pod: known.map_or(&PodPresence::Gone, |known| &known.presence),
+            terminated_at: known.and_then(|known| known.terminated_at),
             requests: self.requests.get(&target.uid).map_or(&[], Vec::as_slice),
             evictions: self.evictions.get(&target.uid).map_or(&[], Vec::as_slice),
-            world: self,
+            cache: self,
         }
     }
 
@@ -185,7 +185,7 @@ impl World {
 }
 
 /// Inserts or replaces an object, unless a newer version is cached.
-fn keep<T>(list: &mut Vec<T>, object: T, key: impl Fn(&T) -> (&Box<str>, &Box<str>)) {
+fn upsert<T>(list: &mut Vec<T>, object: T, key: impl Fn(&T) -> (&Box<str>, &Box<str>)) {
     let place = list.iter().position(|known| key(known).0 == key(&object).0);
     match place {
         Some(place) if is_older(key(&object).1, key(&list[place]).1) => {}

@@ -8,57 +8,59 @@ use jiff::Timestamp;
 use super::conditions::Conditions;
 use super::objects::{EvictionView, Intent, RequestView, ResponderView};
 use super::order::Responder;
-use super::seen::World;
-use super::write::{Frame, Handle, NewRequest, Progress, Report, Write};
+use super::seen::EvictionCache;
+use super::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, NewRequest, ResponderReport, Write};
 
 /// Applies the write to the cache. Returns `false` if it must go to the API server instead.
-pub fn apply(world: &mut World, write: &Write, now: Timestamp) -> bool {
+pub fn apply(world: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
     match write {
         Write::Evict(_) => return false,
-        Write::Request(new) => {
+        Write::CreateRequest(new) => {
             let uid = new_uid(&new.name, world);
-            world.see_request(request(new, uid, now));
+            world.update_request(request(new, uid, now));
         }
-        Write::Intend { request, intent } => {
+        Write::SetIntent { request, intent } => {
             change_request(world, request, |known| {
                 known.generation += 1;
                 known.intent = *intent;
             });
         }
-        Write::Forget { request } => {
-            world.lose_object(&request.uid);
+        Write::DeleteRequest { request } => {
+            world.mark_deleted(&request.uid);
             let is_there = |uid: &str| world.requests().any(|request| &*request.uid == uid);
             let orphans =
                 world.evictions().filter(|eviction| !eviction.owners.iter().any(|owner| is_there(&owner.uid)));
             let orphans = orphans.map(|eviction| eviction.uid.clone()).collect::<Vec<_>>();
             for uid in &orphans {
-                world.lose_object(uid);
+                world.mark_deleted(uid);
             }
         }
-        Write::Create(frame) => {
-            let uid = new_uid(&frame.name, world);
-            world.see_eviction(eviction(frame, uid, now));
+        Write::CreateEviction(metadata) => {
+            let uid = new_uid(&metadata.name, world);
+            world.update_eviction(eviction(metadata, uid, now));
         }
-        Write::Refresh { eviction, frame } => {
+        Write::UpdateMetadata { eviction, metadata } => {
             change_eviction(world, eviction, |known| {
-                known.labels.clone_from(&frame.labels);
-                known.owners.clone_from(&frame.owners);
+                known.labels.clone_from(&metadata.labels);
+                known.owners.clone_from(&metadata.owners);
             });
         }
-        Write::Progress { eviction, progress } => change_eviction(world, eviction, |known| advance(known, progress)),
-        Write::Answer { request, observed_generation, conditions } => {
+        Write::UpdateStatus { eviction, progress } => {
+            change_eviction(world, eviction, |known| apply_status(known, progress))
+        }
+        Write::UpdateRequestStatus { request, observed_generation, conditions } => {
             change_request(world, request, |known| {
                 known.observed_generation = Some(*observed_generation);
                 known.conditions.clone_from(conditions);
             });
         }
-        Write::Report { eviction, report } => change_eviction(world, eviction, |known| note(known, report)),
+        Write::Report { eviction, report } => change_eviction(world, eviction, |known| apply_report(known, report)),
     }
     true
 }
 
 /// A UID that is unique even if the name is reused after a deletion.
-fn new_uid(name: &str, world: &World) -> Box<str> {
+fn new_uid(name: &str, world: &EvictionCache) -> Box<str> {
     format!("{name}-{}", world.deletions()).into()
 }
 
@@ -78,7 +80,7 @@ fn request(new: &NewRequest, uid: Box<str>, now: Timestamp) -> RequestView {
     }
 }
 
-fn eviction(frame: &Frame, uid: Box<str>, now: Timestamp) -> EvictionView {
+fn eviction(frame: &EvictionMetadata, uid: Box<str>, now: Timestamp) -> EvictionView {
     EvictionView {
         name: frame.name.clone(),
         uid,
@@ -99,34 +101,34 @@ fn next_version(version: &str) -> Box<str> {
     (version.parse::<u64>().unwrap_or_default() + 1).to_string().into()
 }
 
-fn change_request(world: &mut World, handle: &Handle, change: impl FnOnce(&mut RequestView)) {
+fn change_request(world: &mut EvictionCache, handle: &EvictionObjectRef, change: impl FnOnce(&mut RequestView)) {
     let Some(mut request) = world.requests().find(|request| request.uid == handle.uid).cloned() else { return };
     request.version = next_version(&request.version);
     change(&mut request);
-    world.see_request(request);
+    world.update_request(request);
 }
 
-fn change_eviction(world: &mut World, handle: &Handle, change: impl FnOnce(&mut EvictionView)) {
+fn change_eviction(world: &mut EvictionCache, handle: &EvictionObjectRef, change: impl FnOnce(&mut EvictionView)) {
     let Some(mut eviction) = world.evictions().find(|eviction| eviction.uid == handle.uid).cloned() else { return };
     eviction.version = next_version(&eviction.version);
     change(&mut eviction);
-    world.see_eviction(eviction);
+    world.update_eviction(eviction);
 }
 
-fn advance(known: &mut EvictionView, progress: &Progress) {
+fn apply_status(known: &mut EvictionView, progress: &EvictionStatusPatch) {
     known.observed_generation = Some(progress.observed_generation);
     known.conditions.clone_from(&progress.conditions);
     known.requesters.clone_from(&progress.requesters);
     let had = std::mem::take(&mut known.responders);
-    let entries = progress.turns.iter().map(|turn| {
+    let entries = progress.responders.iter().map(|turn| {
         let entry = had.iter().find(|entry| entry.name == turn.name).cloned();
         let new = || ResponderView::new(Responder { name: turn.name.clone(), priority: turn.priority });
-        ResponderView { turn: turn.turn, started_at: turn.started_at, ..entry.unwrap_or_else(new) }
+        ResponderView { state: turn.state, started_at: turn.started_at, ..entry.unwrap_or_else(new) }
     });
     known.responders = entries.collect();
 }
 
-fn note(known: &mut EvictionView, report: &Report) {
+fn apply_report(known: &mut EvictionView, report: &ResponderReport) {
     if let Some(entry) = known.responders.iter_mut().find(|entry| entry.name == report.name) {
         entry.heartbeat_at = report.heartbeat_at;
         entry.expected_at = report.expected_at;

@@ -5,47 +5,47 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use super::conditions::Conditions;
-use super::objects::{EvictionView, Intent, Owner, RequestView, Requester, Target, Turn};
+use super::objects::{EvictionView, Intent, Owner, RequestView, Requester, ResponderState, Target};
 
 /// One request to the API server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Write {
     /// As requester: a new `EvictionRequest`.
-    Request(NewRequest),
+    CreateRequest(NewRequest),
     /// As requester: set the intent.
-    Intend { request: Handle, intent: Intent },
+    SetIntent { request: EvictionObjectRef, intent: Intent },
     /// As requester: delete the `EvictionRequest`. The `Eviction` is garbage collected with its last owner.
-    Forget { request: Handle },
+    DeleteRequest { request: EvictionObjectRef },
     /// As evictionrequest-controller: create an `Eviction`.
-    Create(Frame),
+    CreateEviction(EvictionMetadata),
     /// As evictionrequest-controller: update an `Eviction`'s labels and owners.
-    Refresh { eviction: Handle, frame: Frame },
+    UpdateMetadata { eviction: EvictionObjectRef, metadata: EvictionMetadata },
     /// As evictionrequest-controller: update an `Eviction`'s responder states and conditions.
-    Progress { eviction: Handle, progress: Progress },
+    UpdateStatus { eviction: EvictionObjectRef, progress: EvictionStatusPatch },
     /// As evictionrequest-controller: update a request's status.
-    Answer { request: Handle, observed_generation: i64, conditions: Conditions },
+    UpdateRequestStatus { request: EvictionObjectRef, observed_generation: i64, conditions: Conditions },
     /// As imperative evictor: call the eviction subresource.
     Evict(Target),
     /// As responder: update its own status entry.
-    Report { eviction: Handle, report: Report },
+    Report { eviction: EvictionObjectRef, report: ResponderReport },
 }
 
 /// A reference to an existing object. The UID protects another object with the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Handle {
+pub struct EvictionObjectRef {
     pub name: Box<str>,
     pub uid: Box<str>,
     /// The resourceVersion precondition. Only a write that has one may force field ownership conflicts.
     pub version: Option<Box<str>>,
 }
 
-impl From<&EvictionView> for Handle {
+impl From<&EvictionView> for EvictionObjectRef {
     fn from(eviction: &EvictionView) -> Self {
         Self { name: eviction.name.clone(), uid: eviction.uid.clone(), version: Some(eviction.version.clone()) }
     }
 }
 
-impl From<&RequestView> for Handle {
+impl From<&RequestView> for EvictionObjectRef {
     fn from(request: &RequestView) -> Self {
         Self { name: request.name.clone(), uid: request.uid.clone(), version: Some(request.version.clone()) }
     }
@@ -61,7 +61,7 @@ pub struct NewRequest {
 
 /// The metadata and target of an `Eviction`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Frame {
+pub struct EvictionMetadata {
     pub name: Box<str>,
     pub target: Target,
     /// Only the labels that the controller owns.
@@ -71,25 +71,25 @@ pub struct Frame {
 
 /// All status fields of an `Eviction` that the controller owns. Server-side apply removes omitted fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Progress {
+pub struct EvictionStatusPatch {
     pub observed_generation: i64,
     pub conditions: Conditions,
     pub requesters: Vec<Requester>,
     /// In activation order; empty if the pod was gone before any responder started.
-    pub turns: Vec<TurnOf>,
+    pub responders: Vec<TargetResponderPatch>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TurnOf {
+pub struct TargetResponderPatch {
     pub name: Box<str>,
     pub priority: i32,
-    pub turn: Turn,
+    pub state: ResponderState,
     pub started_at: Option<Timestamp>,
 }
 
 /// A responder's complete status entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Report {
+pub struct ResponderReport {
     /// The responder.
     pub name: Box<str>,
     /// Owned by the controller. The imperative evictor repeats it; other responders omit it.
@@ -103,22 +103,22 @@ pub struct Report {
 
 /// The next write of a state machine, and when to requeue it if no event arrives.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Move {
+pub struct EvictionAction {
     pub write: Option<Write>,
-    pub wake_at: Option<Timestamp>,
+    pub requeue_at: Option<Timestamp>,
 }
 
-impl Move {
+impl EvictionAction {
     pub const fn write(write: Write) -> Self {
-        Self { write: Some(write), wake_at: None }
+        Self { write: Some(write), requeue_at: None }
     }
 
     pub const fn wait_until(at: Timestamp) -> Self {
-        Self { write: None, wake_at: Some(at) }
+        Self { write: None, requeue_at: Some(at) }
     }
 
     pub const fn nothing() -> Self {
-        Self { write: None, wake_at: None }
+        Self { write: None, requeue_at: None }
     }
 
     /// This action if it has a write, otherwise `other` with the earlier requeue time.
@@ -127,6 +127,6 @@ impl Move {
             return self;
         }
         let other = other();
-        Self { write: other.write, wake_at: self.wake_at.into_iter().chain(other.wake_at).min() }
+        Self { write: other.write, requeue_at: self.requeue_at.into_iter().chain(other.requeue_at).min() }
     }
 }

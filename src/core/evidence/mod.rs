@@ -5,7 +5,7 @@ pub mod recheck;
 
 use serde::Serialize;
 
-use super::analysis::look::Outcome;
+use super::analysis::look::MeasurementOutcome;
 use super::analysis::verdict::Verdict;
 use super::journal::{RunSummary, StepRecord};
 use super::rollout::cause::Cause;
@@ -41,7 +41,7 @@ impl Checks {
             metrics: passed_if(is_complete && metrics_passed(&run.steps)),
             startup: passed_if(run.startup == Some(StartupCheck::Passed)),
         };
-        match run.ending.cause() {
+        match run.outcome.cause() {
             Some(
                 Cause::Infeasible { .. }
                 | Cause::DeferredTooLong { .. }
@@ -59,10 +59,10 @@ impl Checks {
                 Cause::NotSent { .. }
                 | Cause::Inconclusive { .. }
                 | Cause::StartupInconclusive { .. }
-                | Cause::NothingLeft { .. }
-                | Cause::Displaces { .. }
+                | Cause::NoPodsLeft { .. }
+                | Cause::Preempted { .. }
                 | Cause::WorkloadGone { .. }
-                | Cause::Asked { .. },
+                | Cause::Requested { .. },
             )
             | None => {}
         }
@@ -80,16 +80,16 @@ fn metrics_passed(steps: &[StepRecord]) -> bool {
     let mut pods = 0;
     let mut measured = steps
         .iter()
-        .filter(|step| std::mem::replace(&mut pods, step.pods) < step.pods || !step.looks.is_empty())
+        .filter(|step| std::mem::replace(&mut pods, step.pods) < step.pods || !step.measurements.is_empty())
         .peekable();
     measured.peek().is_some()
         && measured.all(|step| {
             let last = step
-                .looks
+                .measurements
                 .iter()
                 .map(|look| (&look.evaluator, &look.outcome))
                 .collect::<std::collections::BTreeMap<_, _>>();
-            last.values().all(|outcome| matches!(outcome, Outcome::Judged(Verdict::Pass | Verdict::Skipped)))
-                && last.values().any(|outcome| matches!(outcome, Outcome::Judged(Verdict::Pass)))
+            last.values().all(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped)))
+                && last.values().any(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass)))
         })
 }

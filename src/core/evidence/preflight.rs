@@ -1,45 +1,45 @@
 //! The startup check and the health recheck in the preflight of `plan` and `rollout`.
 
 use super::recheck::{self, UnhealthyPod};
-use crate::core::before::Decided;
+use crate::core::before::RunSpec;
 use crate::core::journal::Record;
-use crate::core::objection::Objection;
+use crate::core::objection::PreflightError;
 use crate::core::persist::Persist;
 use crate::core::revision::Revision;
 use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Debug, Default)]
-pub struct Safety {
+pub struct SafetyChecks {
     /// Why the requested startup check cannot run.
-    pub startup_refusal: Option<Objection>,
+    pub startup_refusal: Option<PreflightError>,
     /// Untested startup, or the downtime of `replace` mode.
     pub startup_warning: Option<String>,
     /// Pods that already have the values and have crashed at them.
     pub unhealthy: Vec<UnhealthyPod>,
 }
 
-impl Safety {
-    pub fn objections(&self, record: &Record, decided: &Decided) -> impl Iterator<Item = Objection> {
-        let policy = &decided.policy;
+impl SafetyChecks {
+    pub fn errors(&self, record: &Record, spec: &RunSpec) -> impl Iterator<Item = PreflightError> {
+        let policy = &spec.policy;
         let lacks_adopt = policy.verify_startup == Some(StartupMode::Replace) && policy.persist != Persist::Adopt;
-        let unhealthy = recheck::refusal(&decided.recommendation.workload, record, &self.unhealthy);
+        let unhealthy = recheck::refusal(&spec.recommendation.workload, record, &self.unhealthy);
         let unhealthy = unhealthy.filter(|_| !policy.persist.is_none() && !policy.allow_unhealthy);
-        [lacks_adopt.then_some(Objection::ReplaceRequiresAdopt), self.startup_refusal.clone(), unhealthy]
+        [lacks_adopt.then_some(PreflightError::ReplaceRequiresAdopt), self.startup_refusal.clone(), unhealthy]
             .into_iter()
             .flatten()
     }
 
-    pub fn notes(&self, decided: &Decided) -> impl Iterator<Item = String> {
+    pub fn notes(&self, spec: &RunSpec) -> impl Iterator<Item = String> {
         self.startup_warning
             .clone()
             .into_iter()
-            .chain(recheck::describe(&self.unhealthy).filter(|_| decided.policy.allow_unhealthy))
+            .chain(recheck::describe(&self.unhealthy).filter(|_| spec.policy.allow_unhealthy))
     }
 }
 
 /// Whether a check was requested that the last run has not passed for this revision. It runs even if no pod needs a resize.
-pub fn needs_startup_check(record: &Record, decided: &Decided) -> bool {
-    decided.policy.verify_startup.is_some() && !has_passed_startup(record, &decided.revision())
+pub fn needs_startup_check(record: &Record, spec: &RunSpec) -> bool {
+    spec.policy.verify_startup.is_some() && !has_passed_startup(record, &spec.revision())
 }
 
 pub fn has_passed_startup(record: &Record, revision: &Revision) -> bool {

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use crate::core::admission::can_roll_back;
 use crate::core::journal::{Record, RunSummary};
-use crate::core::objection::Objection;
+use crate::core::objection::PreflightError;
 use crate::core::pod::{ContainerState, ContainerView, PodView};
-use crate::core::resources::{ContainerResources, Key};
+use crate::core::resources::{ContainerResources, ResourceKey};
 use crate::core::time::elapsed;
 use crate::core::workload::WorkloadRef;
 
@@ -87,19 +87,19 @@ struct Period {
 
 impl Period {
     fn of(runs: &[RunSummary], container: &str) -> Self {
-        let changes = |run: &RunSummary, keys: &[Key]| {
-            let value = |blocks: &ContainerResources, key: Key| blocks.get(container)?.get(key);
-            let differs = |key: &Key| {
+        let changes = |run: &RunSummary, keys: &[ResourceKey]| {
+            let value = |blocks: &ContainerResources, key: ResourceKey| blocks.get(container)?.get(key);
+            let differs = |key: &ResourceKey| {
                 value(&run.started.target, *key)
-                    .is_some_and(|new| run.before.iter().any(|(old, _)| value(old, *key) != Some(new)))
+                    .is_some_and(|new| run.baselines.iter().any(|(old, _)| value(old, *key) != Some(new)))
             };
             keys.iter().any(differs)
         };
-        let kept = || runs.iter().filter(|run| run.ending.cause().is_none());
+        let kept = || runs.iter().filter(|run| run.outcome.cause().is_none());
         // A later run that leaves the memory limit alone does not clear an OOM kill at that limit.
-        let first = kept().rfind(|run| changes(run, &[Key::LimitsMemory]));
-        let first = first.or_else(|| kept().rfind(|run| changes(run, &Key::ALL))).or(runs.first());
-        let rolled_back = runs.iter().filter(|run| run.ending.cause().is_some() && changes(run, &Key::ALL));
+        let first = kept().rfind(|run| changes(run, &[ResourceKey::LimitsMemory]));
+        let first = first.or_else(|| kept().rfind(|run| changes(run, &ResourceKey::ALL))).or(runs.first());
+        let rolled_back = runs.iter().filter(|run| run.outcome.cause().is_some() && changes(run, &ResourceKey::ALL));
         Self {
             since: first.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
             except: rolled_back.map(|run| run.at.as_second()..=run.ended.as_second()).collect(),
@@ -124,9 +124,9 @@ pub fn describe(pods: &[UnhealthyPod]) -> Option<String> {
 }
 
 /// Refuses to make the values permanent.
-pub fn refusal(workload: &WorkloadRef, record: &Record, pods: &[UnhealthyPod]) -> Option<Objection> {
+pub fn refusal(workload: &WorkloadRef, record: &Record, pods: &[UnhealthyPod]) -> Option<PreflightError> {
     let can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
-    (!pods.is_empty()).then(|| Objection::UnhealthyPods {
+    (!pods.is_empty()).then(|| PreflightError::UnhealthyPods {
         workload: workload.clone(),
         pods: pods.to_vec(),
         can_roll_back,

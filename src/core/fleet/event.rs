@@ -4,32 +4,33 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::MaxFailed;
-use crate::core::admission::Admission;
-use crate::core::before::{Decided, Facts};
+use crate::core::admission::StartDecision;
+use crate::core::before::{PreflightReport, RunSpec};
 use crate::core::exit::Exit;
 use crate::core::journal::Run;
-use crate::core::past::{Found, Risk};
+use crate::core::past::{UsageHistory, UsageRisk};
 use crate::core::plan::Plan;
-use crate::core::resources::{ContainerResources, Key};
+use crate::core::resources::{ContainerResources, ResourceKey};
 use crate::core::rollout::cause::Cause;
 use crate::core::rollout::event::{Event as RunEvent, PodState};
-use crate::core::rollout::outcome::{Conclusion, Ending, RunResult, Stop};
+use crate::core::rollout::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use crate::core::workload::WorkloadRef;
 
 /// A planned workload of the fleet.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Member {
+pub struct FleetMember {
     pub workload: WorkloadRef,
     pub context: Option<String>,
     /// Number of pods to resize.
     pub pods: usize,
     /// `app: requests.cpu 100m→250m`.
     pub changes: Vec<String>,
-    pub asks: Asks,
+    #[serde(rename = "asks")]
+    pub requests_delta: RequestsDelta,
     /// Usage history of its containers, if requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub history: Vec<Found>,
+    pub history: Vec<UsageHistory>,
     /// A predicted problem with the rollout.
     #[serde(skip)]
     pub warning: Option<String>,
@@ -44,16 +45,16 @@ pub struct Member {
     pub is_denied: bool,
 }
 
-impl Member {
+impl FleetMember {
     /// A member that has not been planned yet.
     pub const fn new(workload: WorkloadRef, context: Option<String>) -> Self {
-        let asks = Asks { millicores: 0, bytes: 0 };
+        let requests_delta = RequestsDelta { millicores: 0, bytes: 0 };
         Self {
             workload,
             context,
             pods: 0,
             changes: Vec::new(),
-            asks,
+            requests_delta,
             history: Vec::new(),
             warning: None,
             startup_warning: None,
@@ -62,12 +63,13 @@ impl Member {
         }
     }
 
-    pub fn planned(facts: &Facts, decided: &Decided, changes: Vec<String>, context: Option<String>) -> Self {
-        let asks = match facts.admission(decided) {
-            Admission::Continue(run) if !run.intents.is_empty() => Asks::resumed(run),
-            Admission::Continue(_) | Admission::Fresh | Admission::Supersede(_) | Admission::Denied(_) => {
-                Asks::of(&facts.plan)
-            }
+    pub fn planned(facts: &PreflightReport, spec: &RunSpec, changes: Vec<String>, context: Option<String>) -> Self {
+        let requests_delta = match facts.start_decision(spec) {
+            StartDecision::Resume(run) if !run.pods.is_empty() => RequestsDelta::resumed(run),
+            StartDecision::Resume(_)
+            | StartDecision::Start
+            | StartDecision::Supersede(_)
+            | StartDecision::Denied(_) => RequestsDelta::of(&facts.plan),
         };
         let shortage = facts.shortages().first().map(ToString::to_string);
         Self {
@@ -75,66 +77,66 @@ impl Member {
             context,
             pods: facts.plan.to_change(),
             changes,
-            asks,
-            history: facts.past.clone(),
+            requests_delta,
+            history: facts.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
-            is_denied: matches!(facts.admission(decided), Admission::Denied(_)),
-            warning: facts.told_too_large(decided).or(shortage),
+            is_denied: matches!(facts.start_decision(spec), StartDecision::Denied(_)),
+            warning: facts.too_large_warning(spec).or(shortage),
             startup_warning: facts.safety.startup_warning.clone(),
         }
     }
 
     /// Lowest risk first: increases before decreases, and fewer pods first. An increase that lacks capacity waits for the decreases.
     pub fn order(&self) -> impl Ord {
-        (self.lacks_capacity, self.asks.shrinks(), self.pods, &self.workload)
+        (self.lacks_capacity, self.requests_delta.shrinks(), self.pods, &self.workload)
     }
 
-    pub fn risk(&self) -> Risk {
-        self.history.iter().map(Found::risk).max().unwrap_or(Risk::None)
+    pub fn risk(&self) -> UsageRisk {
+        self.history.iter().map(UsageHistory::risk).max().unwrap_or(UsageRisk::None)
     }
 
     /// The main warning about the change, if any.
-    pub fn doubt(&self) -> Option<String> {
-        self.warning.clone().or_else(|| self.of_past())
+    pub fn main_warning(&self) -> Option<String> {
+        self.warning.clone().or_else(|| self.history_warning())
     }
 
-    fn of_past(&self) -> Option<String> {
+    fn history_warning(&self) -> Option<String> {
         let worst = self.history.iter().max_by_key(|found| found.risk())?;
-        let (_, sentence) = worst.sentences().into_iter().find(|(warns, _)| *warns)?;
-        Some(format!("container {}: {sentence}", worst.container))
+        let (_, message) = worst.findings().into_iter().find(|(warns, _)| *warns)?;
+        Some(format!("container {}: {message}", worst.container))
     }
 }
 
 /// The total change in requests over a set of pods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Asks {
+pub struct RequestsDelta {
     pub millicores: i64,
     pub bytes: i64,
 }
 
-impl Asks {
+impl RequestsDelta {
     pub fn of(plan: &Plan) -> Self {
-        let changes = plan.eligible().filter(|(_, eligible)| !eligible.at_target).map(|(pod, _)| pod.counts);
+        let changes = plan.eligible().filter(|(_, eligible)| !eligible.at_target).map(|(pod, _)| pod.effective);
         changes.fold(Self::default(), |sum, counts| {
             let more = |key| amount(counts.after.get(key)).saturating_sub(amount(counts.before.get(key)));
-            sum.and(Self { millicores: more(Key::RequestsCpu), bytes: more(Key::RequestsMemory) })
+            sum.plus(Self { millicores: more(ResourceKey::RequestsCpu), bytes: more(ResourceKey::RequestsMemory) })
         })
     }
 
     /// The change in requests if the run is rolled back.
-    pub fn back(run: &Run) -> Self {
+    pub fn for_rollback(run: &Run) -> Self {
         Self::back_to(run, run.baselines())
     }
 
     /// The change of a whole run, including the pods resized before it was interrupted. The others count with the most common baseline.
     pub fn resumed(run: &Run) -> Self {
         if run.is_rolling_back() {
-            return Self::back(run);
+            return Self::for_rollback(run);
         }
         let mut baselines = run.baselines();
         if let Some((_, pods)) = baselines.first_mut() {
-            *pods = pods.saturating_add(run.started.eligible.saturating_sub(run.intents.len()));
+            *pods = pods.saturating_add(run.started.eligible.saturating_sub(run.pods.len()));
         }
         let back = Self::back_to(run, baselines);
         Self { millicores: back.millicores.saturating_neg(), bytes: back.bytes.saturating_neg() }
@@ -150,7 +152,8 @@ impl Asks {
                 };
                 let pods = i64::try_from(pods).unwrap_or(i64::MAX);
                 let of = |key| more(key).saturating_mul(pods);
-                sum = sum.and(Self { millicores: of(Key::RequestsCpu), bytes: of(Key::RequestsMemory) });
+                sum =
+                    sum.plus(Self { millicores: of(ResourceKey::RequestsCpu), bytes: of(ResourceKey::RequestsMemory) });
             }
         }
         sum
@@ -161,7 +164,7 @@ impl Asks {
     }
 
     #[must_use]
-    pub const fn and(self, other: Self) -> Self {
+    pub const fn plus(self, other: Self) -> Self {
         Self {
             millicores: self.millicores.saturating_add(other.millicores),
             bytes: self.bytes.saturating_add(other.bytes),
@@ -174,37 +177,37 @@ fn amount(value: Option<u64>) -> i64 {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Begun {
-    pub members: Vec<Member>,
+pub struct FleetStarted {
+    pub members: Vec<FleetMember>,
     pub parallel: usize,
     pub max_failed: MaxFailed,
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum Event {
-    Begun(Begun),
+pub enum FleetEvent {
+    Started(FleetStarted),
     /// An event from a workload's run.
-    Of {
+    Run {
         member: usize,
         event: RunEvent,
     },
     /// A workload finished.
     Ended {
         member: usize,
-        outcome: Outcome,
+        outcome: WorkloadOutcome,
     },
     /// The failure budget is exceeded, so no further workload starts.
-    Spent,
+    BudgetExceeded,
     /// A message for the user.
     Notice(String),
     /// The last event.
-    Total(Total),
+    Total(FleetTotals),
 }
 
 /// The result for one workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Outcome {
+pub struct WorkloadOutcome {
     pub exit_code: u8,
     /// One or two words: `validated`, `rolled back`, `not tried`.
     pub outcome: String,
@@ -212,7 +215,7 @@ pub struct Outcome {
     pub reason: String,
 }
 
-impl Outcome {
+impl WorkloadOutcome {
     pub fn new(exit: Exit, outcome: &str, reason: impl Into<String>) -> Self {
         Self { exit_code: exit.code(), outcome: outcome.to_owned(), reason: reason.into() }
     }
@@ -223,25 +226,27 @@ impl Outcome {
         let except = if left_out == 0 { String::new() } else { format!("except for {left_out} of its pods") };
         let (outcome, reason) = match &result.conclusion {
             Conclusion::Ended(ending) => match ending {
-                Ending::ValidatedWithoutPersistence | Ending::ValidatedAwaitingPersistence => ("validated", except),
-                Ending::Persisted => ("persisted", except),
-                Ending::RolledBack { cause: Cause::Asked { .. } } => ("rolled back", except),
-                Ending::RolledBack { cause } => ("rolled back", cause.to_string()),
-                Ending::RollbackIncomplete { cause } => ("rollback incomplete", cause.to_string()),
-                Ending::Aborted { by } => ("aborted", format!("by {by}")),
-                Ending::Superseded { by_run } => ("superseded", format!("by run {by_run}")),
+                RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence => {
+                    ("validated", except)
+                }
+                RunOutcome::Persisted => ("persisted", except),
+                RunOutcome::RolledBack { cause: Cause::Requested { .. } } => ("rolled back", except),
+                RunOutcome::RolledBack { cause } => ("rolled back", cause.to_string()),
+                RunOutcome::RollbackIncomplete { cause } => ("rollback incomplete", cause.to_string()),
+                RunOutcome::Aborted { by } => ("aborted", format!("by {by}")),
+                RunOutcome::Superseded { by_run } => ("superseded", format!("by run {by_run}")),
             },
             Conclusion::Stopped(stop) => match stop {
-                Stop::Interrupted { .. } => ("interrupted", String::new()),
-                Stop::TimedOut => ("out of time", String::new()),
-                Stop::SupersedeWished { by } => ("taken over", format!("by {by}")),
-                Stop::LostLock { holder, became } => {
-                    ("taken over", became.clone().unwrap_or_else(|| format!("now held by {holder}")))
+                StopReason::Interrupted { .. } => ("interrupted", String::new()),
+                StopReason::TimedOut => ("out of time", String::new()),
+                StopReason::SupersedeRequested { by } => ("taken over", format!("by {by}")),
+                StopReason::LostLease { holder, takeover } => {
+                    ("taken over", takeover.clone().unwrap_or_else(|| format!("now held by {holder}")))
                 }
-                Stop::Inconclusive { evaluator, message } => {
+                StopReason::Inconclusive { evaluator, message } => {
                     ("held", format!("{evaluator} was inconclusive: {message}"))
                 }
-                Stop::Refused { message } => ("stopped", message.clone()),
+                StopReason::Refused { message } => ("stopped", message.clone()),
             },
         };
         Self { exit_code: result.exit_code, outcome: outcome.to_owned(), reason }
@@ -251,18 +256,19 @@ impl Outcome {
 /// The fleet result: the last line of `-o json`, and the summary table.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Total {
+pub struct FleetTotals {
     pub exit_code: u8,
     pub began: Timestamp,
-    pub items: Vec<Item>,
+    pub items: Vec<FleetItem>,
     /// Summed over the workloads that have the new values.
-    pub asks: Asks,
+    #[serde(rename = "asks")]
+    pub requests_delta: RequestsDelta,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Item {
+pub struct FleetItem {
     #[serde(flatten)]
-    pub member: Member,
+    pub member: FleetMember,
     #[serde(flatten)]
-    pub outcome: Outcome,
+    pub outcome: WorkloadOutcome,
 }

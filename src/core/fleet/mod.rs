@@ -7,7 +7,7 @@ mod event;
 pub mod promotion;
 mod waves;
 
-pub use event::{Asks, Begun, Event, Item, Member, Outcome, Total};
+pub use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, RequestsDelta, WorkloadOutcome};
 pub use waves::Waves;
 
 use std::collections::BTreeMap;
@@ -90,58 +90,58 @@ impl fmt::Display for MaxFailed {
 
 /// The scheduling state of a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Standing {
-    Waiting,
-    AtWork,
-    Over(Exit),
+enum MemberState {
+    Pending,
+    Running,
+    Finished(Exit),
 }
 
 /// The wave and cluster that a workload is scheduled in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Place {
+pub struct ScheduleSlot {
     pub wave: usize,
     /// Concurrency is limited per cluster, so an unresponsive cluster does not block the others.
     pub cluster: usize,
 }
 
 #[derive(Clone, Debug)]
-pub struct Fleet {
+pub struct FleetScheduler {
     /// In start order.
-    members: Vec<(Place, Standing)>,
+    members: Vec<(ScheduleSlot, MemberState)>,
     parallel: usize,
     max_failed: usize,
     /// The exit code set by a signal.
     stopped: Option<Exit>,
 }
 
-impl Fleet {
-    pub fn new(places: impl IntoIterator<Item = Place>, parallel: usize, max_failed: usize) -> Self {
-        let members = places.into_iter().map(|place| (place, Standing::Waiting)).collect();
+impl FleetScheduler {
+    pub fn new(places: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
+        let members = places.into_iter().map(|place| (place, MemberState::Pending)).collect();
         Self { members, parallel, max_failed, stopped: None }
     }
 
     /// Starts the next workload, if one may start. A wave starts once the previous one has finished.
-    pub fn begin(&mut self) -> Option<usize> {
-        if self.stopped.is_some() || self.is_spent() {
+    pub fn start_next(&mut self) -> Option<usize> {
+        if self.stopped.is_some() || self.is_budget_exceeded() {
             return None;
         }
-        let is_open = |(_, standing): &&(Place, Standing)| !matches!(standing, Standing::Over(_));
+        let is_open = |(_, standing): &&(ScheduleSlot, MemberState)| !matches!(standing, MemberState::Finished(_));
         let wave = self.members.iter().filter(is_open).map(|(place, _)| place.wave).min()?;
         let mut at_work = BTreeMap::<usize, usize>::new();
-        for (place, _) in self.members.iter().filter(|(_, standing)| *standing == Standing::AtWork) {
+        for (place, _) in self.members.iter().filter(|(_, standing)| *standing == MemberState::Running) {
             *at_work.entry(place.cluster).or_default() += 1;
         }
-        let has_turn = |(place, standing): &(Place, Standing)| {
+        let has_turn = |(place, standing): &(ScheduleSlot, MemberState)| {
             let busy = at_work.get(&place.cluster).copied().unwrap_or_default();
-            place.wave == wave && *standing == Standing::Waiting && busy < self.parallel
+            place.wave == wave && *standing == MemberState::Pending && busy < self.parallel
         };
         let next = self.members.iter().position(has_turn)?;
-        self.members[next].1 = Standing::AtWork;
+        self.members[next].1 = MemberState::Running;
         Some(next)
     }
 
     pub fn ended(&mut self, member: usize, exit: Exit) {
-        self.members[member].1 = Standing::Over(exit);
+        self.members[member].1 = MemberState::Finished(exit);
     }
 
     /// Stops starting workloads and sets the exit code.
@@ -150,43 +150,43 @@ impl Fleet {
     }
 
     /// Whether the failure budget is exceeded.
-    pub fn is_spent(&self) -> bool {
-        self.exits().filter(|exit| fails(*exit)).count() > self.max_failed
+    pub fn is_budget_exceeded(&self) -> bool {
+        self.exits().filter(|exit| counts_as_failure(*exit)).count() > self.max_failed
     }
 
     /// The exit code once no workload is running.
     pub fn exit(&self) -> Exit {
         let has = |wanted: Exit| self.exits().any(|exit| exit == wanted);
         let first = self.stopped.or_else(|| has(Exit::RollbackIncomplete).then_some(Exit::RollbackIncomplete));
-        let is_whole = self.members.iter().all(|(_, standing)| *standing == Standing::Over(Exit::Done));
+        let is_whole = self.members.iter().all(|(_, standing)| *standing == MemberState::Finished(Exit::Done));
         match first {
             Some(exit) => exit,
-            None if self.is_spent() => Exit::RolledBack,
+            None if self.is_budget_exceeded() => Exit::RolledBack,
             None if has(Exit::TimedOut) => Exit::TimedOut,
             None if is_whole => Exit::Done,
-            None => Exit::DoneExcept,
+            None => Exit::PartiallyDone,
         }
     }
 
     fn exits(&self) -> impl Iterator<Item = Exit> {
         self.members.iter().filter_map(|(_, standing)| match standing {
-            Standing::Over(exit) => Some(*exit),
-            Standing::Waiting | Standing::AtWork => None,
+            MemberState::Finished(exit) => Some(*exit),
+            MemberState::Pending | MemberState::Running => None,
         })
     }
 }
 
 /// Whether this result counts against the failure budget: the values failed or could not be judged. A workload that was
 /// refused in preflight or is locked by another process is reported but not counted.
-pub const fn fails(exit: Exit) -> bool {
+pub const fn counts_as_failure(exit: Exit) -> bool {
     match exit {
         Exit::RolledBack | Exit::RollbackIncomplete | Exit::Inconclusive | Exit::Unexpected => true,
         Exit::Done
         | Exit::Usage
         | Exit::TimedOut
-        | Exit::HeldByAnother
-        | Exit::RefusedBefore
-        | Exit::DoneExcept
+        | Exit::LeaseHeld
+        | Exit::Refused
+        | Exit::PartiallyDone
         | Exit::Paused
         | Exit::ChangesPending
         | Exit::Interrupted
@@ -227,25 +227,25 @@ mod tests {
 
     #[test]
     fn a_wave_starts_after_the_previous_one_finishes() {
-        let places = [0, 0, 1].map(|wave| Place { wave, cluster: 0 });
-        let mut fleet = Fleet::new(places, 2, 0);
-        assert_eq!([fleet.begin(), fleet.begin(), fleet.begin()], [Some(0), Some(1), None]);
+        let places = [0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 });
+        let mut fleet = FleetScheduler::new(places, 2, 0);
+        assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(0), Some(1), None]);
         fleet.ended(1, Exit::Done);
-        assert_eq!(fleet.begin(), None);
-        fleet.ended(0, Exit::RefusedBefore);
-        assert_eq!((fleet.begin(), fleet.begin()), (Some(2), None));
+        assert_eq!(fleet.start_next(), None);
+        fleet.ended(0, Exit::Refused);
+        assert_eq!((fleet.start_next(), fleet.start_next()), (Some(2), None));
         fleet.ended(2, Exit::Done);
-        assert_eq!(fleet.exit(), Exit::DoneExcept);
+        assert_eq!(fleet.exit(), Exit::PartiallyDone);
     }
 
     #[rstest]
     #[case::all_well(&[Exit::Done, Exit::Done], Exit::Done)]
-    #[case::within_the_budget(&[Exit::Done, Exit::RolledBack], Exit::DoneExcept)]
+    #[case::within_the_budget(&[Exit::Done, Exit::RolledBack], Exit::PartiallyDone)]
     #[case::spent(&[Exit::RolledBack, Exit::Inconclusive], Exit::RolledBack)]
     #[case::needs_you(&[Exit::RollbackIncomplete, Exit::Done], Exit::RollbackIncomplete)]
     #[case::out_of_time(&[Exit::Done, Exit::TimedOut], Exit::TimedOut)]
     fn one_exit_code_for_all(#[case] exits: &[Exit], #[case] want: Exit) {
-        let mut fleet = Fleet::new(vec![Place::default(); exits.len()], 9, 1);
+        let mut fleet = FleetScheduler::new(vec![ScheduleSlot::default(); exits.len()], 9, 1);
         for (member, exit) in exits.iter().enumerate() {
             fleet.ended(member, *exit);
         }
@@ -256,9 +256,9 @@ mod tests {
 
     #[test]
     fn an_unresponsive_cluster_does_not_block_others() {
-        let places = [0, 0, 0, 1, 1].map(|cluster| Place { wave: 0, cluster });
-        let mut fleet = Fleet::new(places, 2, 0);
-        let begun = std::iter::from_fn(|| fleet.begin()).collect::<Vec<_>>();
+        let places = [0, 0, 0, 1, 1].map(|cluster| ScheduleSlot { wave: 0, cluster });
+        let mut fleet = FleetScheduler::new(places, 2, 0);
+        let begun = std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>();
         assert_eq!(begun, [0, 1, 3, 4]);
     }
 
@@ -272,10 +272,10 @@ mod tests {
             max_failed in 0_usize..4,
             ends in prop::collection::vec((any::<prop::sample::Index>(), prop::bool::weighted(0.2)), 30),
         ) {
-            let (mut fleet, mut at_work, mut failed) = (Fleet::new(waves.iter().map(|wave| Place { wave: *wave, cluster: 0 }), parallel, max_failed), Vec::new(), 0);
+            let (mut fleet, mut at_work, mut failed) = (FleetScheduler::new(waves.iter().map(|wave| ScheduleSlot { wave: *wave, cluster: 0 }), parallel, max_failed), Vec::new(), 0);
             let mut begun = Vec::new();
             for (which, fails) in ends {
-                while let Some(member) = fleet.begin() {
+                while let Some(member) = fleet.start_next() {
                     prop_assert!(failed <= max_failed);
                     prop_assert!(!begun.contains(&member));
                     at_work.push(member);
@@ -290,8 +290,8 @@ mod tests {
                 fleet.ended(member, if fails { Exit::RolledBack } else { Exit::Done });
                 failed += usize::from(fails);
             }
-            prop_assert_eq!(fleet.is_spent(), failed > max_failed);
-            if !fleet.is_spent() {
+            prop_assert_eq!(fleet.is_budget_exceeded(), failed > max_failed);
+            if !fleet.is_budget_exceeded() {
                 prop_assert_eq!(begun.len(), waves.len());
             }
         }

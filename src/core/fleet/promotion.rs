@@ -1,18 +1,24 @@
 //! The gate between waves of contexts: values that did not pass in one cluster do not reach the same workload in a later one.
 
-use super::{Member, Outcome, fails};
+use super::{FleetMember, WorkloadOutcome, counts_as_failure};
 use crate::core::exit::Exit;
 use crate::core::recommendation::Recommendation;
 
 /// Why `later` must not start, given how `member` ended with `earlier` in an earlier wave. Namespaces may differ between contexts.
-pub fn blocker(later: &Recommendation, earlier: &Recommendation, member: &Member, exit: Exit) -> Option<Outcome> {
+pub fn blocker(
+    later: &Recommendation,
+    earlier: &Recommendation,
+    member: &FleetMember,
+    exit: Exit,
+) -> Option<WorkloadOutcome> {
     let is_same = later.workload.kind == earlier.workload.kind
         && later.workload.name == earlier.workload.name
         && later.containers() == earlier.containers();
     // Other refusals, such as a workload without pods, say nothing about the values.
-    let is_unvalidated = member.is_denied || fails(exit) || matches!(exit, Exit::TimedOut | Exit::HeldByAnother);
+    let is_unvalidated =
+        member.is_denied || counts_as_failure(exit) || matches!(exit, Exit::TimedOut | Exit::LeaseHeld);
     let context = member.context.as_deref().unwrap_or_default();
     (is_same && is_unvalidated).then(|| {
-        Outcome::new(Exit::RefusedBefore, "refused", format!("the same values did not pass in context {context}"))
+        WorkloadOutcome::new(Exit::Refused, "refused", format!("the same values did not pass in context {context}"))
     })
 }

@@ -3,11 +3,11 @@
 use jiff::Timestamp;
 
 use super::{Record, Run, Stage};
-use crate::core::rollout::outcome::Ending;
+use crate::core::rollout::outcome::RunOutcome;
 
 impl Record {
     /// Describes what other processes did with the run since `known`; `None` if the record shows nothing new.
-    pub fn became_of(&self, known: &Run) -> Option<String> {
+    pub fn describe_takeover(&self, known: &Run) -> Option<String> {
         let run = self.run.as_ref()?;
         let time = |at: Timestamp| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string();
         if run.started.run != known.started.run {
@@ -18,16 +18,18 @@ impl Record {
         }
         let operator = run.operator();
         match &run.stage {
-            Stage::Ended { ending, at, .. } => Some(match ending {
-                Ending::RolledBack { .. } => format!("{operator} rolled this run back at {}", time(*at)),
-                Ending::RollbackIncomplete { .. } => {
+            Stage::Ended { outcome, at, .. } => Some(match outcome {
+                RunOutcome::RolledBack { .. } => format!("{operator} rolled this run back at {}", time(*at)),
+                RunOutcome::RollbackIncomplete { .. } => {
                     format!("{operator} rolled this run back at {}, and not every pod could be restored", time(*at))
                 }
-                Ending::Aborted { by } => format!("{by} aborted this run at {}", time(*at)),
-                Ending::ValidatedWithoutPersistence | Ending::ValidatedAwaitingPersistence | Ending::Persisted => {
+                RunOutcome::Aborted { by } => format!("{by} aborted this run at {}", time(*at)),
+                RunOutcome::ValidatedWithoutPersistence
+                | RunOutcome::ValidatedAwaitingPersistence
+                | RunOutcome::Persisted => {
                     format!("{operator} finished this run at {}", time(*at))
                 }
-                Ending::Superseded { by_run } => format!("run {by_run} superseded this one at {}", time(*at)),
+                RunOutcome::Superseded { by_run } => format!("run {by_run} superseded this one at {}", time(*at)),
             }),
             Stage::RollingBack { since, .. } => {
                 Some(format!("{operator} has been rolling this run back since {}", time(*since)))

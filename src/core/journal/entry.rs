@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use super::Record;
 use crate::core::adopt::Adoption;
-use crate::core::analysis::gate::Server;
-use crate::core::analysis::look::Look;
+use crate::core::analysis::gate::ServerTiming;
+use crate::core::analysis::look::Measurement;
 use crate::core::health::Restarts;
-use crate::core::past::Found;
+use crate::core::past::UsageHistory;
 use crate::core::persist::Persist;
 use crate::core::pod::PodUid;
 use crate::core::policy::Policy;
 use crate::core::resources::ContainerResources;
 use crate::core::revision::Revision;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::{Ending, Stop};
+use crate::core::rollout::outcome::{RunOutcome, StopReason};
 use crate::core::startup::StartupCheck;
 
 /// One atomic write to the record.
@@ -36,12 +36,14 @@ pub struct Append {
 pub enum Entry {
     RunStarted(Box<RunStarted>),
     /// The pods that a step selected, with their baselines. Always written before any of them is patched.
-    Taken {
+    #[serde(rename = "taken")]
+    PodsSelected {
         step: usize,
         wanted: usize,
         /// Distinct baselines, indexed by `pods`.
-        blocks: Vec<ContainerResources>,
-        pods: Vec<TakenPod>,
+        #[serde(rename = "blocks")]
+        baselines: Vec<ContainerResources>,
+        pods: Vec<SelectedPod>,
     },
     /// Every pod of the step was at target and ready.
     AtTarget {
@@ -56,16 +58,19 @@ pub enum Entry {
         step: usize,
     },
     /// The new measurements from one batch of queries.
-    Looked {
+    #[serde(rename = "looked")]
+    Measured {
         step: usize,
-        looks: Vec<Look>,
+        #[serde(rename = "looks")]
+        measurements: Vec<Measurement>,
     },
     Passed {
         step: usize,
     },
     /// Pods that the run excludes from now on.
-    LeftAlone {
-        why: LeftAlone,
+    #[serde(rename = "leftAlone")]
+    PodsExcluded {
+        why: ExclusionReason,
         pods: Vec<PodUid>,
     },
     /// Every step passed. From now on, admission policies of this run may exist.
@@ -101,14 +106,15 @@ pub enum Entry {
         cause: Cause,
         /// The run was aborted: pods keep their applied values, and only pending resizes are cancelled.
         #[serde(default, skip_serializing_if = "is_false")]
-        keeps: bool,
+        #[serde(rename = "keeps")]
+        is_abort: bool,
     },
     /// A process resumed the run. Clears any supersede request meant for the previous one.
     Resumed,
     /// The process stopped, and the run is unfinished.
-    Stopped(Stop),
+    Stopped(StopReason),
     Ended {
-        ending: Ending,
+        ending: RunOutcome,
         not_restored: Vec<Box<str>>,
         /// Pods preempted for this run.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -122,7 +128,8 @@ pub enum Entry {
         revision: Revision,
     },
     /// Another process requests to supersede the run with this revision.
-    Wish {
+    #[serde(rename = "wish")]
+    SupersedeRequested {
         revision: Revision,
     },
 }
@@ -146,20 +153,22 @@ pub struct RunStarted {
     pub supersedes: Option<u32>,
     /// Prometheus properties measured before the run, if it has an analysis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub metrics: Option<Server>,
+    pub metrics: Option<ServerTiming>,
     /// The containers' usage history, if the run required it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub history: Vec<Found>,
+    pub history: Vec<UsageHistory>,
     /// The pods have pod-level resources (`spec.resources`), which are resized along with the containers.
     #[serde(default, skip_serializing_if = "is_false")]
-    pub whole_pods: bool,
+    #[serde(rename = "wholePods")]
+    pub has_pod_level_resources: bool,
     /// Version of this program.
-    pub program: String,
+    #[serde(rename = "program")]
+    pub version: String,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct TakenPod {
+pub struct SelectedPod {
     pub uid: PodUid,
     pub name: Box<str>,
     /// Index into the entry's list of baselines.
@@ -200,7 +209,7 @@ impl Generations {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum LeftAlone {
+pub enum ExclusionReason {
     /// Another client changed its resources.
     Foreign,
     /// It stayed Deferred, and the policy is to skip it.
@@ -215,9 +224,9 @@ pub(super) const fn is_false(value: &bool) -> bool {
 }
 
 /// The first format with adoption.
-const ADOPTS: u32 = 3;
+const ADOPTION_SCHEMA: u32 = 3;
 /// The first format with startup checks. An older reader would skip the check, or leave its trial pod behind.
-const STARTUP_CHECKS: u32 = 5;
+const STARTUP_CHECK_SCHEMA: u32 = 5;
 
 impl Append {
     pub fn new(at: Timestamp, by: String, entries: Vec<Entry>) -> Self {
@@ -228,12 +237,12 @@ impl Append {
     /// Raises the format to what the record's state requires. For example, a version without adoption must not resume
     /// or supersede a run that may have paused its workload.
     #[must_use]
-    pub fn on(mut self, record: &Record) -> Self {
+    pub fn with_schema_for(mut self, record: &Record) -> Self {
         if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
-            self.schema = self.schema.max(ADOPTS);
+            self.schema = self.schema.max(ADOPTION_SCHEMA);
         }
         if record.has_startup_check() {
-            self.schema = self.schema.max(STARTUP_CHECKS);
+            self.schema = self.schema.max(STARTUP_CHECK_SCHEMA);
         }
         self
     }
@@ -246,24 +255,24 @@ impl Entry {
         if matches!(self, Self::RunStarted(started) if started.policy.verify_startup.is_some())
             || matches!(self, Self::Startup { .. })
         {
-            return STARTUP_CHECKS;
+            return STARTUP_CHECK_SCHEMA;
         }
-        if matches!(self, Self::RunStarted(started) if started.whole_pods) {
+        if matches!(self, Self::RunStarted(started) if started.has_pod_level_resources) {
             return 4;
         }
         let adopts = matches!(self, Self::RunStarted(started) if matches!(started.policy.persist, Persist::Adopt));
         let is_third =
             matches!(self, Self::Adopt { .. } | Self::Adopting(_) | Self::TemplateRestored | Self::PersistenceRestored);
         if adopts || is_third {
-            return ADOPTS;
+            return ADOPTION_SCHEMA;
         }
         let is_second = matches!(
             self,
-            Self::RollbackStarted { keeps: true, .. }
-                | Self::RollbackStarted { cause: Cause::Displaces { .. }, .. }
+            Self::RollbackStarted { is_abort: true, .. }
+                | Self::RollbackStarted { cause: Cause::Preempted { .. }, .. }
                 | Self::Ended {
-                    ending: Ending::RolledBack { cause: Cause::Displaces { .. } }
-                        | Ending::RollbackIncomplete { cause: Cause::Displaces { .. } },
+                    ending: RunOutcome::RolledBack { cause: Cause::Preempted { .. } }
+                        | RunOutcome::RollbackIncomplete { cause: Cause::Preempted { .. } },
                     ..
                 }
         );
@@ -279,12 +288,12 @@ impl Entry {
     pub const fn name(&self) -> &'static str {
         match self {
             Self::RunStarted(_) => "runStarted",
-            Self::Taken { .. } => "taken",
+            Self::PodsSelected { .. } => "taken",
             Self::AtTarget { .. } => "atTarget",
             Self::Analyzing { .. } => "analyzing",
-            Self::Looked { .. } => "looked",
+            Self::Measured { .. } => "looked",
             Self::Passed { .. } => "passed",
-            Self::LeftAlone { .. } => "leftAlone",
+            Self::PodsExcluded { .. } => "leftAlone",
             Self::Persisting => "persisting",
             Self::Adopt { .. } => "adopt",
             Self::Adopting(_) => "adopting",
@@ -301,7 +310,7 @@ impl Entry {
             Self::Ended { .. } => "ended",
             Self::Denied { .. } => "denied",
             Self::Allowed { .. } => "allowed",
-            Self::Wish { .. } => "wish",
+            Self::SupersedeRequested { .. } => "wish",
         }
     }
 }

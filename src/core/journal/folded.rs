@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::KEPT_RUNS;
+use super::RETAINED_RUNS;
 use super::entry::RunStarted;
-use super::kept::KeptRun;
+use super::kept::RunSnapshot;
 use super::run::{StepRecord, Takeover};
 use crate::core::persist::Persist;
 use crate::core::resources::ContainerResources;
 use crate::core::revision::Revision;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::Ending;
+use crate::core::rollout::outcome::RunOutcome;
 use crate::core::startup::StartupCheck;
 
 /// The summary of a finished run.
@@ -26,11 +26,13 @@ pub struct RunSummary {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<Takeover>,
     pub ended: Timestamp,
-    pub ending: Ending,
+    #[serde(rename = "ending")]
+    pub outcome: RunOutcome,
     pub not_restored: Vec<Box<str>>,
     pub steps: Vec<StepRecord>,
     /// Distinct baselines and how many pods had each.
-    pub before: Vec<(ContainerResources, usize)>,
+    #[serde(rename = "before")]
+    pub baselines: Vec<(ContainerResources, usize)>,
     /// Pods preempted for this run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<String>,
@@ -60,7 +62,7 @@ pub struct Denial {
 /// The compacted history of a record, stored as one value next to the entries.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Folded {
+pub struct CompactedHistory {
     pub runs: Vec<RunSummary>,
     pub denied: BTreeMap<String, Denial>,
     /// The run whose values admission policies persist.
@@ -68,10 +70,11 @@ pub struct Folded {
     pub persistence: Option<Persistence>,
     /// The pending persistence that the last run removed. Rolling that run back restores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub displaced: Option<Persistence>,
+    #[serde(rename = "displaced")]
+    pub removed_persistence: Option<Persistence>,
     /// A snapshot of a run whose entries are no longer in the record. Set only in stored form: replay starts from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfinished: Option<Box<KeptRun>>,
+    pub unfinished: Option<Box<RunSnapshot>>,
 }
 
 /// The admission policies that may be active. Recorded before any is created.
@@ -87,9 +90,9 @@ pub struct Persistence {
     pub persisted: Option<Timestamp>,
 }
 
-impl Folded {
+impl CompactedHistory {
     pub(super) fn trim(&mut self) {
-        let surplus = self.runs.len().saturating_sub(KEPT_RUNS);
+        let surplus = self.runs.len().saturating_sub(RETAINED_RUNS);
         self.runs.drain(..surplus);
     }
 }

@@ -8,39 +8,41 @@ use serde::{Deserialize, Serialize};
 
 use super::JournalError;
 use super::entry::RunStarted;
-use super::run::{Fate, Intent, Run, Stage, StepRecord, Takeover};
-use crate::core::adopt::Progress;
+use super::run::{PodDisposition, RecordedPod, Run, Stage, StepRecord, Takeover};
+use crate::core::adopt::AdoptionState;
 use crate::core::analysis::looks::AnalysisState;
 use crate::core::health::Restarts;
 use crate::core::pod::PodUid;
 use crate::core::resources::ContainerResources;
-use crate::core::rollout::outcome::Stop;
+use crate::core::rollout::outcome::StopReason;
 use crate::core::startup::StartupCheck;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct KeptRun {
+pub struct RunSnapshot {
     started: RunStarted,
     at: Timestamp,
     by: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     takeovers: Vec<Takeover>,
     /// Distinct baselines, indexed by `pods`.
-    blocks: Vec<ContainerResources>,
-    pods: Vec<KeptPod>,
+    #[serde(rename = "blocks")]
+    baselines: Vec<ContainerResources>,
+    pods: Vec<PodSnapshot>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    former: Vec<ContainerResources>,
+    #[serde(rename = "former")]
+    superseded_targets: Vec<ContainerResources>,
     stage: Stage,
     steps: Vec<StepRecord>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    stopped: Option<Stop>,
+    stopped: Option<StopReason>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     resumed: Option<Timestamp>,
     last_entry_at: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     analysis: Option<AnalysisState>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    adoption: Option<Progress>,
+    adoption: Option<AdoptionState>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     startup: Option<StartupCheck>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -51,28 +53,29 @@ pub struct KeptRun {
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct KeptPod {
+struct PodSnapshot {
     uid: PodUid,
     name: Box<str>,
     /// Index into the snapshot's list of baselines.
     baseline: usize,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     restarts: Restarts,
-    fate: Fate,
+    #[serde(rename = "fate")]
+    disposition: PodDisposition,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     settled: Option<(Timestamp, i64)>,
 }
 
-impl KeptRun {
+impl RunSnapshot {
     pub(super) fn of(run: &Run) -> Self {
-        let blocks = run.baseline_blocks();
-        let index = blocks.iter().enumerate().map(|(i, block)| (block, i)).collect::<BTreeMap<_, _>>();
-        let pods = run.intents.iter().map(|(uid, intent)| KeptPod {
+        let baselines = run.distinct_baselines();
+        let index = baselines.iter().enumerate().map(|(i, block)| (block, i)).collect::<BTreeMap<_, _>>();
+        let pods = run.pods.iter().map(|(uid, intent)| PodSnapshot {
             uid: uid.clone(),
             name: intent.name.clone(),
             baseline: index[&*intent.baseline],
             restarts: intent.restarts.clone(),
-            fate: intent.fate,
+            disposition: intent.disposition,
             settled: intent.settled,
         });
         let pods = pods.collect();
@@ -82,7 +85,7 @@ impl KeptRun {
             by: run.by.clone(),
             takeovers: run.takeovers.clone(),
             pods,
-            former: run.former.clone(),
+            superseded_targets: run.superseded_targets.clone(),
             stage: run.stage.clone(),
             steps: run.steps.clone(),
             stopped: run.stopped.clone(),
@@ -93,28 +96,28 @@ impl KeptRun {
             startup: run.startup.clone(),
             has_trial_pod: run.has_trial_pod,
             preempted: run.preempted.clone(),
-            blocks,
+            baselines,
         }
     }
 
-    pub(super) fn run(self) -> Result<Run, JournalError> {
-        let blocks = self.blocks.into_iter().map(Arc::new).collect::<Vec<_>>();
-        let mut intents = BTreeMap::new();
+    pub(super) fn into_run(self) -> Result<Run, JournalError> {
+        let blocks = self.baselines.into_iter().map(Arc::new).collect::<Vec<_>>();
+        let mut pods = BTreeMap::new();
         for pod in self.pods {
-            let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Illegal {
+            let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
                 entry: "the run snapshot",
                 state: format!("with pod {} referring to a missing baseline", pod.name),
             })?;
-            let KeptPod { uid, name, restarts, fate, settled, .. } = pod;
-            intents.insert(uid, Intent { name, baseline, restarts, fate, settled });
+            let PodSnapshot { uid, name, restarts, disposition, settled, .. } = pod;
+            pods.insert(uid, RecordedPod { name, baseline, restarts, disposition, settled });
         }
         Ok(Run {
             started: self.started,
             at: self.at,
             by: self.by,
             takeovers: self.takeovers,
-            intents,
-            former: self.former,
+            pods,
+            superseded_targets: self.superseded_targets,
             stage: self.stage,
             steps: self.steps,
             stopped: self.stopped,

@@ -15,16 +15,16 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-pub use entry::{Append, Entry, Generations, LeftAlone, RunStarted, TakenPod};
-pub use folded::{Denial, Folded, Persistence, RunSummary};
-pub use run::{Fate, Intent, Run, Stage, StepRecord, Takeover, most_frequent};
+pub use entry::{Append, Entry, ExclusionReason, Generations, RunStarted, SelectedPod};
+pub use folded::{CompactedHistory, Denial, Persistence, RunSummary};
+pub use run::{PodDisposition, RecordedPod, Run, Stage, StepRecord, Takeover, most_frequent};
 
-use kept::KeptRun;
+use kept::RunSnapshot;
 
 use super::resources::ContainerResources;
 use super::revision::Revision;
 use super::rollout::cause::Cause;
-use super::rollout::outcome::Ending;
+use super::rollout::outcome::RunOutcome;
 use super::startup::StartupCheck;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
@@ -32,14 +32,14 @@ use super::startup::StartupCheck;
 pub const SCHEMA: u32 = 5;
 
 /// The number of finished runs that the record retains.
-pub const KEPT_RUNS: usize = 10;
+pub const RETAINED_RUNS: usize = 10;
 /// A workload's record, replayed from its entries.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Record {
-    pub folded: Folded,
+    pub compacted: CompactedHistory,
     /// The last run, finished or not. It is compacted when the next one starts.
     pub run: Option<Run>,
-    pub wish: Option<(Revision, String)>,
+    pub supersede_request: Option<(Revision, String)>,
     /// The stored record contains passwords or tokens from an earlier version. They are redacted on load and removed by
     /// the next full rewrite.
     pub had_secrets: bool,
@@ -53,7 +53,7 @@ pub struct Validated<'a> {
     /// When its last step passed.
     pub at: Timestamp,
     /// The distinct baselines, most frequent first.
-    pub before: Vec<ContainerResources>,
+    pub baselines: Vec<ContainerResources>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -61,24 +61,27 @@ pub enum JournalError {
     #[error("the record was written by a newer kubectl-kapr (schema {0}, this one reads {SCHEMA}): use that version")]
     NewerSchema(u32),
     #[error("the record is inconsistent: {entry} appears {state}")]
-    Illegal { entry: &'static str, state: String },
+    Inconsistent { entry: &'static str, state: String },
 }
 
 impl Record {
     /// Replays appends in the order they were written.
-    pub fn fold(folded: Folded, appends: impl IntoIterator<Item = Append>) -> Result<Self, JournalError> {
-        let mut folded = folded;
-        let run = folded.unfinished.take().map(|kept| kept.run()).transpose()?;
-        let record = Self { folded, run, wish: None, had_secrets: false };
+    pub fn replay(
+        compacted: CompactedHistory,
+        appends: impl IntoIterator<Item = Append>,
+    ) -> Result<Self, JournalError> {
+        let mut compacted = compacted;
+        let run = compacted.unfinished.take().map(|kept| kept.into_run()).transpose()?;
+        let record = Self { compacted, run, supersede_request: None, had_secrets: false };
         let mut record = appends.into_iter().try_fold(record, Self::append)?;
-        record.forget_secrets();
+        record.redact_secrets();
         Ok(record)
     }
 
-    fn forget_secrets(&mut self) {
-        let kept = self.folded.runs.iter_mut().map(|run| &mut run.started);
+    fn redact_secrets(&mut self) {
+        let kept = self.compacted.runs.iter_mut().map(|run| &mut run.started);
         for started in kept.chain(self.run.as_mut().map(|run| &mut run.started)) {
-            let policy = started.policy.kept();
+            let policy = started.policy.for_record();
             self.had_secrets |= policy != started.policy;
             started.policy = policy;
         }
@@ -90,7 +93,7 @@ impl Record {
             return Err(JournalError::NewerSchema(append.schema));
         }
         for entry in append.entries {
-            self = self.next(entry, append.at, &append.by)?;
+            self = self.apply_entry(entry, append.at, &append.by)?;
         }
         if let Some(run) = &mut self.run {
             run.last_entry_at = append.at;
@@ -106,7 +109,7 @@ impl Record {
     /// The last validated run that the record still retains.
     pub fn validated(&self) -> Option<Validated<'_>> {
         let end = self.run.as_ref().and_then(|run| match &run.stage {
-            Stage::Ended { ending, at, .. } if ending.is_validated() => Some((run, at)),
+            Stage::Ended { outcome, at, .. } if outcome.is_validated() => Some((run, at)),
             // Every step has passed, and the values are being persisted.
             Stage::Persisting { since } => Some((run, since)),
             Stage::Ended { .. }
@@ -116,42 +119,46 @@ impl Record {
             | Stage::RollingBack { .. } => None,
         });
         if let Some((run, at)) = end {
-            let before = run.baseline_blocks();
+            let baselines = run.distinct_baselines();
             // A later adoption does not change the validation time.
             let at = run.steps.last().and_then(|step| step.passed).unwrap_or(*at);
-            return Some(Validated { started: &run.started, by: &run.by, at, before });
+            return Some(Validated { started: &run.started, by: &run.by, at, baselines });
         }
-        let run = self.folded.runs.iter().rev().find(|run| run.ending.is_validated())?;
+        let run = self.compacted.runs.iter().rev().find(|run| run.outcome.is_validated())?;
         let at = run.steps.last().and_then(|step| step.passed).unwrap_or(run.ended);
-        let before = run.before.iter().map(|(block, _)| block.clone()).collect();
-        Some(Validated { started: &run.started, by: &run.by, at, before })
+        let baselines = run.baselines.iter().map(|(block, _)| block.clone()).collect();
+        Some(Validated { started: &run.started, by: &run.by, at, baselines })
     }
 
     /// Every run in the record, oldest first. An unfinished run is summarized as of `now`.
     pub fn summaries(&self, now: Timestamp) -> Vec<RunSummary> {
         let last = self.run.as_ref().map(|run| run.summary(self.next_run_number(), now));
-        self.folded.runs.iter().cloned().chain(last).collect()
+        self.compacted.runs.iter().cloned().chain(last).collect()
     }
 
     /// Whether any run or denial has data of a startup check.
     fn has_startup_check(&self) -> bool {
         self.run.as_ref().is_some_and(|run| run.startup.is_some() || run.started.policy.verify_startup.is_some())
-            || self.folded.runs.iter().any(|run| run.startup.is_some() || run.started.policy.verify_startup.is_some())
-            || self.folded.denied.values().any(|denial| matches!(denial.cause, Cause::StartupFailed(_)))
+            || self
+                .compacted
+                .runs
+                .iter()
+                .any(|run| run.startup.is_some() || run.started.policy.verify_startup.is_some())
+            || self.compacted.denied.values().any(|denial| matches!(denial.cause, Cause::StartupFailed(_)))
     }
 
     pub fn next_run_number(&self) -> u32 {
-        let last = self.folded.runs.iter().map(|run| run.started.run).max().unwrap_or(0);
+        let last = self.compacted.runs.iter().map(|run| run.started.run).max().unwrap_or(0);
         self.run.as_ref().map_or(last, |run| run.started.run.max(last)).saturating_add(1)
     }
 
     pub fn denial(&self, revision: &Revision) -> Option<&Denial> {
-        self.folded.denied.get(revision.full())
+        self.compacted.denied.get(revision.full())
     }
 
     /// The compacted history for a new run that supersedes nothing: summaries and the deny-list.
-    pub fn folded_up(&self, next_run: u32, at: Timestamp) -> Folded {
-        let mut folded = self.folded.clone();
+    pub fn compact(&self, next_run: u32, at: Timestamp) -> CompactedHistory {
+        let mut folded = self.compacted.clone();
         folded.runs.extend(self.run.as_ref().map(|run| run.summary(next_run, at)));
         folded.trim();
         folded
@@ -159,11 +166,14 @@ impl Record {
 
     /// The whole record as one value, including its run. A superseding run starts from it, and a deleted record is
     /// rewritten from it.
-    pub fn kept(&self) -> Folded {
-        Folded { unfinished: self.run.as_ref().map(|run| Box::new(KeptRun::of(run))), ..self.folded.clone() }
+    pub fn snapshot(&self) -> CompactedHistory {
+        CompactedHistory {
+            unfinished: self.run.as_ref().map(|run| Box::new(RunSnapshot::of(run))),
+            ..self.compacted.clone()
+        }
     }
 
-    fn next(mut self, entry: Entry, at: Timestamp, by: &str) -> Result<Self, JournalError> {
+    fn apply_entry(mut self, entry: Entry, at: Timestamp, by: &str) -> Result<Self, JournalError> {
         match entry {
             Entry::RunStarted(started) => return self.start(*started, at, by),
             Entry::Denied { revision, cause } => {
@@ -172,27 +182,27 @@ impl Record {
                     .as_ref()
                     .map_or((0, ContainerResources::new()), |run| (run.started.run, run.started.target.clone()));
                 let denial = Denial { run, at, by: by.to_owned(), cause, target };
-                self.folded.denied.insert(revision.full().to_owned(), denial);
+                self.compacted.denied.insert(revision.full().to_owned(), denial);
             }
             Entry::Allowed { revision } => {
-                self.folded.denied.remove(revision.full());
+                self.compacted.denied.remove(revision.full());
             }
-            Entry::Wish { revision } => {
-                self.wish = Some((revision, by.to_owned()));
+            Entry::SupersedeRequested { revision } => {
+                self.supersede_request = Some((revision, by.to_owned()));
             }
             Entry::Persisted { revision } => {
-                self.note_persisted(&revision, at);
+                self.apply_persisted(&revision, at);
             }
             Entry::PersistenceCleared => {
-                self.note_cleared();
+                self.apply_cleared();
             }
             Entry::PersistenceRestored => {
-                self.note_restored();
+                self.apply_restored();
             }
-            entry @ (Entry::Taken { .. }
+            entry @ (Entry::PodsSelected { .. }
             | Entry::AtTarget { .. }
             | Entry::Analyzing { .. }
-            | Entry::Looked { .. }
+            | Entry::Measured { .. }
             | Entry::Passed { .. }
             | Entry::Persisting
             | Entry::Adopt { .. }
@@ -201,22 +211,22 @@ impl Record {
             | Entry::Startup { .. }
             | Entry::TrialPodRequested
             | Entry::TrialPodDeleted
-            | Entry::LeftAlone { .. }
+            | Entry::PodsExcluded { .. }
             | Entry::RollbackStarted { .. }
             | Entry::Resumed
             | Entry::Stopped(_)
             | Entry::Ended { .. }) => {
                 let Some(run) = &mut self.run else {
-                    return Err(JournalError::Illegal { entry: entry.name(), state: "before any run".to_owned() });
+                    return Err(JournalError::Inconsistent { entry: entry.name(), state: "before any run".to_owned() });
                 };
                 if matches!(entry, Entry::Resumed | Entry::Stopped(_) | Entry::Ended { .. }) {
-                    self.wish = None;
+                    self.supersede_request = None;
                 }
-                let awaits = matches!(&entry, Entry::Ended { ending: Ending::ValidatedAwaitingPersistence, .. });
-                if matches!(entry, Entry::Persisting) || awaits && self.folded.persistence.is_none() {
-                    self.folded.persistence = Some(Persistence::begun(&run.started, at));
+                let awaits = matches!(&entry, Entry::Ended { ending: RunOutcome::ValidatedAwaitingPersistence, .. });
+                if matches!(entry, Entry::Persisting) || awaits && self.compacted.persistence.is_none() {
+                    self.compacted.persistence = Some(Persistence::begun(&run.started, at));
                 }
-                run.taken_up(&entry, at, by);
+                run.record_takeover(&entry, at, by);
                 run.apply(entry, at)?;
             }
         }
@@ -224,33 +234,33 @@ impl Record {
     }
 
     fn start(mut self, started: RunStarted, at: Timestamp, by: &str) -> Result<Self, JournalError> {
-        let mut intents = BTreeMap::new();
-        let (mut former, mut adoption) = (Vec::new(), None);
+        let mut pods = BTreeMap::new();
+        let (mut superseded_targets, mut adoption) = (Vec::new(), None);
         let has_trial_pod = self.run.as_ref().is_some_and(|old| old.has_trial_pod);
         // A superseding run rolls back to the state before both runs.
         if started.supersedes.is_none() {
-            self.folded.displaced = None;
+            self.compacted.removed_persistence = None;
         }
         if let Some(old) = self.run.take() {
             if !old.is_ended() && started.supersedes != Some(old.started.run) {
                 let state = format!("while run {} was not finished", old.started.run);
-                return Err(JournalError::Illegal { entry: "runStarted", state });
+                return Err(JournalError::Inconsistent { entry: "runStarted", state });
             }
             if started.supersedes == Some(old.started.run) {
-                former.clone_from(&old.former);
-                former.push(old.started.target.clone());
+                superseded_targets.clone_from(&old.superseded_targets);
+                superseded_targets.push(old.started.target.clone());
                 adoption.clone_from(&old.adoption);
                 // The new run evaluates foreign pods afresh, like any other pod.
-                intents.clone_from(&old.intents);
-                intents.retain(|_, intent| intent.fate != Fate::Foreign);
-                for intent in intents.values_mut() {
-                    intent.fate = Fate::Released;
+                pods.clone_from(&old.pods);
+                pods.retain(|_, intent| intent.disposition != PodDisposition::Foreign);
+                for intent in pods.values_mut() {
+                    intent.disposition = PodDisposition::Superseded;
                 }
             }
-            self.folded.runs.push(old.summary(started.run, at));
-            self.folded.trim();
+            self.compacted.runs.push(old.summary(started.run, at));
+            self.compacted.trim();
         }
-        self.wish = None;
+        self.supersede_request = None;
         self.run = Some(Run {
             startup: started.policy.verify_startup.map(|mode| StartupCheck::Pending { mode }),
             has_trial_pod,
@@ -258,8 +268,8 @@ impl Record {
             at,
             by: by.to_owned(),
             takeovers: Vec::new(),
-            intents,
-            former,
+            pods,
+            superseded_targets,
             stage: Stage::Stepping { step: 0 },
             steps: Vec::new(),
             stopped: None,

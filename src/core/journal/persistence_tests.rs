@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::core::journal::{Append, Folded, SCHEMA, TakenPod};
+use crate::core::journal::{Append, CompactedHistory, SCHEMA, SelectedPod};
 use crate::core::pod::PodUid;
 use crate::core::policy::Policy;
 use crate::core::rollout::cause::Cause;
@@ -23,88 +23,89 @@ fn started(run: u32, digit: char, persist: Persist) -> Entry {
     }))
 }
 
-fn ended(ending: Ending) -> Entry {
+fn ended(ending: RunOutcome) -> Entry {
     Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() }
 }
 
 fn record(entries: Vec<Entry>) -> Record {
     let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };
-    Record::fold(Folded::default(), [append]).unwrap()
+    Record::replay(CompactedHistory::default(), [append]).unwrap()
 }
 
 fn awaiting() -> Vec<Entry> {
     let mode = Persist::AdmissionOnNextPodTemplateChange;
-    vec![started(1, 'a', mode), Entry::Persisting, ended(Ending::ValidatedAwaitingPersistence)]
+    vec![started(1, 'a', mode), Entry::Persisting, ended(RunOutcome::ValidatedAwaitingPersistence)]
 }
 
-fn workload(carries: Option<char>, cpu: &str) -> WorkloadView {
-    let carries = carries.map(|digit| revision(digit).short().to_owned());
-    WorkloadView { carries, ..testing::workload(&format!("requests.cpu={cpu}")) }
+fn workload(revision_annotation: Option<char>, cpu: &str) -> WorkloadView {
+    let revision_annotation = revision_annotation.map(|digit| revision(digit).short().to_owned());
+    WorkloadView { revision_annotation, ..testing::workload(&format!("requests.cpu={cpu}")) }
 }
 
-fn outcome(record: &Record) -> Ending {
+fn outcome(record: &Record) -> RunOutcome {
     record.finished().next().unwrap().1.clone()
 }
 
 #[test]
 fn a_template_with_the_values_is_recorded_once() {
     let waiting = record(awaiting());
-    assert!(waiting.folded.persistence.as_ref().unwrap().is_waiting());
-    assert_eq!(waiting.news(&workload(None, "100m")), None);
+    assert!(waiting.compacted.persistence.as_ref().unwrap().is_pending());
+    assert_eq!(waiting.persisted_entry(&workload(None, "100m")), None);
     // Both the annotation and the values are required.
-    assert_eq!(waiting.news(&workload(Some('a'), "100m")), None);
-    assert_eq!(waiting.news(&workload(None, "250m")), None);
-    let news = waiting.news(&workload(Some('a'), "0.25")).unwrap();
+    assert_eq!(waiting.persisted_entry(&workload(Some('a'), "100m")), None);
+    assert_eq!(waiting.persisted_entry(&workload(None, "250m")), None);
+    let news = waiting.persisted_entry(&workload(Some('a'), "0.25")).unwrap();
     assert_eq!(news, Entry::Persisted { revision: revision('a') });
     let persisted = record([awaiting(), vec![news]].concat());
-    assert_eq!(outcome(&persisted), Ending::Persisted);
-    assert!(!persisted.folded.persistence.as_ref().unwrap().is_waiting());
-    assert_eq!(persisted.news(&workload(Some('a'), "250m")), None);
+    assert_eq!(outcome(&persisted), RunOutcome::Persisted);
+    assert!(!persisted.compacted.persistence.as_ref().unwrap().is_pending());
+    assert_eq!(persisted.persisted_entry(&workload(Some('a'), "250m")), None);
 }
 
 #[test]
 fn a_policy_that_an_administrator_applied_counts_too() {
-    let entries = vec![started(1, 'a', Persist::None), ended(Ending::ValidatedWithoutPersistence)];
-    let news = record(entries.clone()).news(&workload(Some('a'), "250m")).unwrap();
-    assert_eq!(outcome(&record([entries, vec![news]].concat())), Ending::Persisted);
+    let entries = vec![started(1, 'a', Persist::None), ended(RunOutcome::ValidatedWithoutPersistence)];
+    let news = record(entries.clone()).persisted_entry(&workload(Some('a'), "250m")).unwrap();
+    assert_eq!(outcome(&record([entries, vec![news]].concat())), RunOutcome::Persisted);
 }
 
 #[test]
 fn a_cleared_run_is_no_longer_pending() {
     let cleared = record([awaiting(), vec![Entry::PersistenceCleared]].concat());
-    assert_eq!((outcome(&cleared), cleared.folded.persistence), (Ending::ValidatedWithoutPersistence, None));
+    assert_eq!((outcome(&cleared), cleared.compacted.persistence), (RunOutcome::ValidatedWithoutPersistence, None));
 }
 
 #[test]
 fn clearing_for_a_later_run_updates_the_earlier_outcome() {
     let later = vec![Entry::PersistenceCleared, started(2, 'b', Persist::None)];
     let now = record([awaiting(), later].concat());
-    assert_eq!(now.folded.runs[0].ending, Ending::ValidatedWithoutPersistence);
+    assert_eq!(now.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
     // Nothing is recorded while a run is active.
-    assert_eq!(now.news(&workload(Some('a'), "250m")), None);
+    assert_eq!(now.persisted_entry(&workload(Some('a'), "250m")), None);
 }
 
 #[test]
 fn only_persist_pods_overrides_new_pods() {
-    assert_eq!(record(awaiting()).given_to_new_pods(), None);
-    let pods = vec![started(1, 'a', Persist::Pods), Entry::Persisting, ended(Ending::ValidatedAwaitingPersistence)];
-    assert_eq!(record(pods).given_to_new_pods(), Some(&containers(&[("app", "requests.cpu=250m")])));
+    assert_eq!(record(awaiting()).new_pod_overrides(), None);
+    let pods = vec![started(1, 'a', Persist::Pods), Entry::Persisting, ended(RunOutcome::ValidatedAwaitingPersistence)];
+    assert_eq!(record(pods).new_pod_overrides(), Some(&containers(&[("app", "requests.cpu=250m")])));
 }
 
 #[test]
 fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
     let had = |cpu: &str| containers(&[("app", &format!("requests.cpu={cpu}"))]);
-    let run = |number: u32, before: &str, ending: Ending| {
-        let pod = TakenPod { uid: PodUid::new("a"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
-        let taken = Entry::Taken { step: 0, wanted: 1, blocks: vec![had(before)], pods: vec![pod] };
+    let run = |number: u32, before: &str, ending: RunOutcome| {
+        let pod = SelectedPod { uid: PodUid::new("a"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
+        let taken = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![had(before)], pods: vec![pod] };
         vec![started(number, 'a', Persist::None), taken, ended(ending)]
     };
-    let aborted = |before: &str| run(1, before, Ending::Aborted { by: "ana@laptop".into() });
-    let undone = run(3, "250m", Ending::RolledBack { cause: Cause::Asked { by: "ana@laptop".into() } });
-    let left = |runs: &[Vec<Entry>], cpu: &str| record([&runs.concat()[..], &undone].concat()).unproven(&had(cpu));
+    let aborted = |before: &str| run(1, before, RunOutcome::Aborted { by: "ana@laptop".into() });
+    let undone = run(3, "250m", RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
+    let left =
+        |runs: &[Vec<Entry>], cpu: &str| record([&runs.concat()[..], &undone].concat()).unvalidated_run(&had(cpu));
     assert_eq!(left(&[aborted("100m")], "250m"), Some(1));
     assert_eq!(left(&[aborted("100m")], "100m"), None);
     assert_eq!(left(&[aborted("250m")], "250m"), None, "it was there before");
-    let proven = run(2, "250m", Ending::ValidatedWithoutPersistence);
+    let proven = run(2, "250m", RunOutcome::ValidatedWithoutPersistence);
     assert_eq!(left(&[aborted("100m"), proven], "250m"), None);
 }

@@ -7,27 +7,27 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::JournalError;
-use super::entry::{Entry, Generations, LeftAlone, RunStarted, TakenPod, is_false};
+use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod, is_false};
 use super::folded::RunSummary;
-use crate::core::adopt::Progress;
+use crate::core::adopt::AdoptionState;
 use crate::core::analysis::evaluator::evaluators;
-use crate::core::analysis::look::Look;
+use crate::core::analysis::look::Measurement;
 use crate::core::analysis::looks::AnalysisState;
 use crate::core::health::Restarts;
 use crate::core::pod::PodUid;
 use crate::core::resources::ContainerResources;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::{Ending, Stop};
+use crate::core::rollout::outcome::{RunOutcome, StopReason};
 use crate::core::startup::StartupCheck;
 
 /// The recorded state of a pod that the run has selected.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Intent {
+pub struct RecordedPod {
     pub name: Box<str>,
     /// Shared: thousands of pods have few distinct baselines.
     pub baseline: Arc<ContainerResources>,
     pub restarts: Restarts,
-    pub fate: Fate,
+    pub disposition: PodDisposition,
     /// When the pod was last recorded as at target and ready, and its generation at that time.
     pub settled: Option<(Timestamp, i64)>,
 }
@@ -35,14 +35,16 @@ pub struct Intent {
 /// The run's disposition of a pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Fate {
+pub enum PodDisposition {
     /// Selected by this step.
-    Taken {
+    #[serde(rename = "taken")]
+    Selected {
         step: usize,
     },
     /// Touched by a superseded run and not selected by this one so far. It returns to its baseline unless it is
     /// selected.
-    Released,
+    #[serde(rename = "released")]
+    Superseded,
     Skipped,
     /// Restored to its baseline and evicted. Its replacement takes its slot.
     Evicted,
@@ -57,20 +59,20 @@ pub struct Run {
     pub by: String,
     /// Changes of operator, in order.
     pub takeovers: Vec<Takeover>,
-    pub intents: BTreeMap<PodUid, Intent>,
+    pub pods: BTreeMap<PodUid, RecordedPod>,
     /// Targets of superseded runs, which the pods may still have.
-    pub former: Vec<ContainerResources>,
+    pub superseded_targets: Vec<ContainerResources>,
     pub stage: Stage,
     pub steps: Vec<StepRecord>,
     /// Why the last process stopped, if it recorded that.
-    pub stopped: Option<Stop>,
+    pub stopped: Option<StopReason>,
     /// When the run was last resumed. Timeouts count from here.
     pub resumed: Option<Timestamp>,
     pub last_entry_at: Timestamp,
     /// The state of the current step's analysis.
     pub analysis: Option<AnalysisState>,
     /// The run's completed or intended change to the pod template.
-    pub adoption: Option<Progress>,
+    pub adoption: Option<AdoptionState>,
     /// `None` without `--verify-startup`.
     pub startup: Option<StartupCheck>,
     /// A trial pod of this run, or of the one it superseded, may exist.
@@ -112,10 +114,12 @@ pub enum Stage {
         since: Timestamp,
         /// The run was aborted: pods keep their applied values.
         #[serde(default, skip_serializing_if = "is_false")]
-        keeps: bool,
+        #[serde(rename = "keeps")]
+        is_abort: bool,
     },
     Ended {
-        ending: Ending,
+        #[serde(rename = "ending")]
+        outcome: RunOutcome,
         at: Timestamp,
         not_restored: Vec<Box<str>>,
     },
@@ -132,22 +136,23 @@ pub struct StepRecord {
     pub passed: Option<Timestamp>,
     /// The step's measurements.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub looks: Vec<Look>,
+    #[serde(rename = "looks")]
+    pub measurements: Vec<Measurement>,
 }
 
 impl StepRecord {
     /// The compacted form, which keeps only the deciding pods of each measurement.
-    fn folded(&self) -> Self {
+    fn compacted(&self) -> Self {
         let mut kept = self.clone();
-        for look in &mut kept.looks {
-            look.pods.truncate(KEPT_SAMPLES);
+        for look in &mut kept.measurements {
+            look.pods.truncate(RETAINED_SAMPLES);
         }
         kept
     }
 }
 
 /// Pod samples retained per measurement in a finished run.
-const KEPT_SAMPLES: usize = 5;
+const RETAINED_SAMPLES: usize = 5;
 
 /// Distinct values with their counts, most frequent first.
 pub fn most_frequent<'a>(blocks: impl Iterator<Item = &'a ContainerResources>) -> Vec<(ContainerResources, usize)> {
@@ -175,7 +180,7 @@ impl Run {
     }
 
     /// Records a takeover if a different operator resumes or reopens the run.
-    pub(super) fn taken_up(&mut self, entry: &Entry, at: Timestamp, by: &str) {
+    pub(super) fn record_takeover(&mut self, entry: &Entry, at: Timestamp, by: &str) {
         let takes_up = matches!(entry, Entry::Resumed) || self.is_ended() && entry.reopens_run();
         if takes_up && self.operator() != by {
             self.takeovers.push(Takeover { at, by: by.to_owned() });
@@ -184,23 +189,23 @@ impl Run {
 
     /// Distinct baselines of the pods, most frequent first.
     pub fn baselines(&self) -> Vec<(ContainerResources, usize)> {
-        most_frequent(self.intents.values().map(|intent| &*intent.baseline))
+        most_frequent(self.pods.values().map(|intent| &*intent.baseline))
     }
 
     /// The same without the counts.
-    pub fn baseline_blocks(&self) -> Vec<ContainerResources> {
+    pub fn distinct_baselines(&self) -> Vec<ContainerResources> {
         self.baselines().into_iter().map(|(block, _)| block).collect()
     }
 
     /// The run's summary. An unfinished run is summarized as superseded by `by_run`.
     pub fn summary(&self, by_run: u32, at: Timestamp) -> RunSummary {
-        let (ending, ended, not_restored) = match &self.stage {
-            Stage::Ended { ending, at, not_restored } => (ending.clone(), *at, not_restored.clone()),
+        let (outcome, ended, not_restored) = match &self.stage {
+            Stage::Ended { outcome, at, not_restored } => (outcome.clone(), *at, not_restored.clone()),
             Stage::Stepping { .. }
             | Stage::Pausing { .. }
             | Stage::Analyzing { .. }
             | Stage::Persisting { .. }
-            | Stage::RollingBack { .. } => (Ending::Superseded { by_run }, at, Vec::new()),
+            | Stage::RollingBack { .. } => (RunOutcome::Superseded { by_run }, at, Vec::new()),
         };
         RunSummary {
             started: self.started.clone(),
@@ -208,10 +213,10 @@ impl Run {
             by: self.by.clone(),
             takeovers: self.takeovers.clone(),
             ended,
-            ending,
+            outcome,
             not_restored,
-            steps: self.steps.iter().map(StepRecord::folded).collect(),
-            before: self.baselines(),
+            steps: self.steps.iter().map(StepRecord::compacted).collect(),
+            baselines: self.baselines(),
             startup: self.startup.clone(),
             preempted: self.preempted.clone(),
         }
@@ -219,7 +224,7 @@ impl Run {
 
     /// Applies one entry. The state machine uses this too, so a resumed run cannot differ from an uninterrupted one.
     pub fn apply(&mut self, entry: Entry, at: Timestamp) -> Result<(), JournalError> {
-        let illegal = |entry: &Entry, run: u32| JournalError::Illegal {
+        let illegal = |entry: &Entry, run: u32| JournalError::Inconsistent {
             entry: entry.name(),
             state: format!("in run {run} after it ended"),
         };
@@ -229,7 +234,7 @@ impl Run {
         }
         self.check_step(&entry)?;
         match entry {
-            Entry::Taken { step, blocks, pods, .. } => self.take(step, &blocks, pods, at)?,
+            Entry::PodsSelected { step, baselines, pods, .. } => self.select_pods(step, &baselines, pods, at)?,
             Entry::AtTarget { step, pods, generations } => {
                 self.enter(Stage::Pausing { step, since: at });
                 self.settle(&generations, at);
@@ -240,26 +245,26 @@ impl Run {
                 self.stage = Stage::Analyzing { step, since: at };
                 self.analysis = Some(AnalysisState::new(at));
             }
-            Entry::Looked { step, looks } => self.looked(step, looks, at),
+            Entry::Measured { step, measurements } => self.add_measurements(step, measurements, at),
             Entry::Passed { step } => {
                 self.enter(Stage::Stepping { step: step + 1 });
                 if let Some(record) = self.steps.iter_mut().find(|record| record.step == step) {
                     record.passed = Some(at);
                 }
             }
-            Entry::LeftAlone { why, pods } => self.leave_alone(why, pods),
+            Entry::PodsExcluded { why, pods } => self.exclude_pods(why, pods),
             Entry::Persisting => self.enter(Stage::Persisting { since: at }),
             Entry::Adopt { until, allow_unhealthy } => self.request_adoption(until, allow_unhealthy, at),
             Entry::Startup { check } => self.set_startup(check, at),
             Entry::TrialPodRequested => self.has_trial_pod = true,
             Entry::TrialPodDeleted => self.has_trial_pod = false,
-            Entry::Adopting(adoption) => self.adoption = Some(Progress::Begun(*adoption)),
+            Entry::Adopting(adoption) => self.adoption = Some(AdoptionState::InProgress(*adoption)),
             Entry::TemplateRestored => self.adoption = None,
-            Entry::RollbackStarted { cause, keeps } => self.enter(Stage::RollingBack { cause, since: at, keeps }),
+            Entry::RollbackStarted { cause, is_abort } => self.enter(Stage::RollingBack { cause, since: at, is_abort }),
             Entry::Resumed => {
                 self.stopped = None;
                 self.resumed = Some(at);
-                self.waits_have_begun(at);
+                self.clamp_times(at);
                 if let Some(analysis) = &mut self.analysis {
                     analysis.resumed(at);
                 }
@@ -272,7 +277,7 @@ impl Run {
             | Entry::Persisted { .. }
             | Entry::PersistenceCleared
             | Entry::PersistenceRestored
-            | Entry::Wish { .. }) => {
+            | Entry::SupersedeRequested { .. }) => {
                 return Err(illegal(&entry, self.started.run));
             }
         }
@@ -285,7 +290,7 @@ impl Run {
             self.startup.take_if(|check| *check != StartupCheck::Passed);
         }
         self.enter(Stage::Persisting { since: at });
-        self.adoption = Some(Progress::Wanted { until });
+        self.adoption = Some(AdoptionState::Requested { until });
         self.started.policy.allow_unhealthy = allow_unhealthy;
     }
 
@@ -296,9 +301,9 @@ impl Run {
         self.startup = Some(check);
     }
 
-    fn end(&mut self, ending: Ending, not_restored: Vec<Box<str>>, preempted: Vec<String>, at: Timestamp) {
-        self.stage = Stage::Ended { ending, at, not_restored };
-        self.adoption = self.adoption.take().and_then(Progress::over);
+    fn end(&mut self, outcome: RunOutcome, not_restored: Vec<Box<str>>, preempted: Vec<String>, at: Timestamp) {
+        self.stage = Stage::Ended { outcome, at, not_restored };
+        self.adoption = self.adoption.take().and_then(AdoptionState::at_run_end);
         // The latest list repeats earlier pods until their events expire.
         self.preempted.retain(|pod| !preempted.contains(pod));
         self.preempted.extend(preempted);
@@ -308,44 +313,44 @@ impl Run {
         (self.stage, self.analysis) = (stage, None);
     }
 
-    fn leave_alone(&mut self, why: LeftAlone, pods: Vec<PodUid>) {
+    fn exclude_pods(&mut self, why: ExclusionReason, pods: Vec<PodUid>) {
         let fate = match why {
-            LeftAlone::Foreign => Fate::Foreign,
-            LeftAlone::Skipped => Fate::Skipped,
-            LeftAlone::Evicted => Fate::Evicted,
+            ExclusionReason::Foreign => PodDisposition::Foreign,
+            ExclusionReason::Skipped => PodDisposition::Skipped,
+            ExclusionReason::Evicted => PodDisposition::Evicted,
         };
         for uid in pods {
-            self.intents.entry(uid).and_modify(|intent| intent.fate = fate);
+            self.pods.entry(uid).and_modify(|intent| intent.disposition = fate);
         }
     }
 
-    fn looked(&mut self, step: usize, looks: Vec<Look>, at: Timestamp) {
-        self.step(step, at).looks.extend(looks.iter().cloned());
+    fn add_measurements(&mut self, step: usize, looks: Vec<Measurement>, at: Timestamp) {
+        self.step(step, at).measurements.extend(looks.iter().cloned());
         let policy = &self.started.policy.analysis;
         if let Some(analysis) = &mut self.analysis {
-            analysis.looked(policy, &evaluators(policy), looks);
+            analysis.apply_round(policy, &evaluators(policy), looks);
         }
     }
 
     /// Rejects an entry for a step that the run does not have.
     fn check_step(&self, entry: &Entry) -> Result<(), JournalError> {
         let steps = self.started.policy.steps.shares().len();
-        if let Entry::Taken { step, .. }
+        if let Entry::PodsSelected { step, .. }
         | Entry::AtTarget { step, .. }
         | Entry::Analyzing { step }
-        | Entry::Looked { step, .. }
+        | Entry::Measured { step, .. }
         | Entry::Passed { step } = entry
             && *step >= steps
         {
             let state = format!("for step {step} of a run that has {steps}, counted from 0");
-            return Err(JournalError::Illegal { entry: entry.name(), state });
+            return Err(JournalError::Inconsistent { entry: entry.name(), state });
         }
         Ok(())
     }
 
     /// Clamps recorded start times to `at`. Times follow the API server's clock, but the previous process may still
     /// have been ahead of it.
-    fn waits_have_begun(&mut self, at: Timestamp) {
+    fn clamp_times(&mut self, at: Timestamp) {
         match &mut self.stage {
             Stage::Pausing { since, .. }
             | Stage::Analyzing { since, .. }
@@ -355,7 +360,7 @@ impl Run {
             }
             Stage::Stepping { .. } | Stage::Ended { .. } => {}
         }
-        for (settled, _) in self.intents.values_mut().filter_map(|intent| intent.settled.as_mut()) {
+        for (settled, _) in self.pods.values_mut().filter_map(|intent| intent.settled.as_mut()) {
             *settled = at.min(*settled);
         }
     }
@@ -365,7 +370,9 @@ impl Run {
         if *generations == Generations::default() {
             return;
         }
-        for (uid, intent) in self.intents.iter_mut().filter(|(_, i)| matches!(i.fate, Fate::Taken { .. })) {
+        for (uid, intent) in
+            self.pods.iter_mut().filter(|(_, i)| matches!(i.disposition, PodDisposition::Selected { .. }))
+        {
             let generation = generations.get(uid);
             if intent.settled.is_none_or(|(_, known)| known != generation) {
                 intent.settled = Some((at, generation));
@@ -376,17 +383,24 @@ impl Run {
     /// The record of a step, created on demand. A step that selects no new pod has one too.
     fn step(&mut self, step: usize, started: Timestamp) -> &mut StepRecord {
         let at = self.steps.iter().position(|record| record.step == step).unwrap_or_else(|| {
-            self.steps.push(StepRecord { step, started, pods: 0, at_target: None, passed: None, looks: Vec::new() });
+            self.steps.push(StepRecord {
+                step,
+                started,
+                pods: 0,
+                at_target: None,
+                passed: None,
+                measurements: Vec::new(),
+            });
             self.steps.len() - 1
         });
         &mut self.steps[at]
     }
 
-    fn take(
+    fn select_pods(
         &mut self,
         step: usize,
         blocks: &[ContainerResources],
-        pods: Vec<TakenPod>,
+        pods: Vec<SelectedPod>,
         at: Timestamp,
     ) -> Result<(), JournalError> {
         self.stopped = None;
@@ -399,13 +413,13 @@ impl Run {
         record.pods = record.pods.saturating_add(pods.len());
         let blocks = blocks.iter().cloned().map(Arc::new).collect::<Vec<_>>();
         for pod in pods {
-            let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Illegal {
+            let baseline = blocks.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
                 entry: "taken",
                 state: format!("with pod {} referring to a missing baseline", pod.name),
             })?;
-            let fate = Fate::Taken { step };
-            let intent = Intent { name: pod.name, baseline, restarts: pod.restarts, fate, settled: None };
-            self.intents.insert(pod.uid, intent);
+            let disposition = PodDisposition::Selected { step };
+            let intent = RecordedPod { name: pod.name, baseline, restarts: pod.restarts, disposition, settled: None };
+            self.pods.insert(pod.uid, intent);
         }
         Ok(())
     }

@@ -56,15 +56,15 @@ fn secrets_from_an_earlier_version_are_redacted_on_load() {
     };
     let read = |appends: &[Value]| {
         let appends = appends.iter().map(|append| serde_json::from_value::<Append>(append.clone()).unwrap());
-        Record::fold(Folded::default(), appends.collect::<Vec<_>>()).unwrap()
+        Record::replay(CompactedHistory::default(), appends.collect::<Vec<_>>()).unwrap()
     };
     let record = read(&[append(1, &written)]);
     assert!(record.had_secrets);
     let prometheus = &record.run.as_ref().unwrap().started.policy.analysis.prometheus;
     assert_eq!(prometheus.url.as_deref(), Some("https://REDACTED@p.example/x?token=REDACTED"));
     // A full rewrite has no secrets.
-    let again = Record::fold(record.kept(), []).unwrap();
+    let again = Record::replay(record.snapshot(), []).unwrap();
     assert!(!again.had_secrets && again.run == record.run);
-    assert!(!json!(record.kept()).to_string().contains("hunter2"));
+    assert!(!json!(record.snapshot()).to_string().contains("hunter2"));
     assert!(!read(&[append(1, &json!(run_started()))]).had_secrets);
 }

@@ -25,7 +25,7 @@ struct Settings {
 
 pub fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
     // Redact here, so that no caller can record a secret.
-    let mut policy = policy.kept();
+    let mut policy = policy.for_record();
     let prometheus = &mut policy.analysis.prometheus;
     let header_files = std::mem::take(&mut prometheus.header_files);
     let label_names = std::mem::take(&mut prometheus.label_names);

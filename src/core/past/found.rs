@@ -5,12 +5,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::line::Line;
+use super::line::PeakSeries;
 use crate::core::policy::duration_text;
-use crate::core::resources::{Key, Resources};
+use crate::core::resources::{ResourceKey, Resources};
 
 /// Gaps up to this share of the period are normal for scraping.
-const GAP: f64 = 0.02;
+const GAP_TOLERANCE: f64 = 0.02;
 
 /// Peak usage and the pod that reached it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Peak {
 
 /// The risk that the history shows for the change, lowest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Risk {
+pub enum UsageRisk {
     None,
     /// The container would have been throttled.
     Cpu,
@@ -37,7 +37,7 @@ pub enum Risk {
 /// A container's usage history. Unmeasured values are `None`, never zero.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Found {
+pub struct UsageHistory {
     pub container: String,
     #[serde(with = "duration_text")]
     pub span: Duration,
@@ -49,53 +49,53 @@ pub struct Found {
     pub above_request: Option<u64>,
     pub above_limit: Option<u64>,
     pub cpu: Option<Peak>,
-    pub cpu_line: Line,
+    pub cpu_line: PeakSeries,
     pub memory: Option<Peak>,
-    pub memory_line: Line,
+    pub memory_line: PeakSeries,
     pub restarts: Option<u64>,
     /// Number of pods that were OOM-killed.
     pub oom_kills: Option<u64>,
     pub wanted: Resources,
 }
 
-impl Found {
-    pub fn risk(&self) -> Risk {
-        let limit = self.given(Key::LimitsMemory);
+impl UsageHistory {
+    pub fn risk(&self) -> UsageRisk {
+        let limit = self.new_value(ResourceKey::LimitsMemory);
         match (&self.memory, limit) {
-            (Some(peak), Some(limit)) if peak.value > limit => Risk::Memory,
-            _ if self.covered.is_zero() => Risk::Unknown,
-            (None, Some(_)) => Risk::Unknown,
-            _ if self.above_limit.is_some_and(|above| above > 0) => Risk::Cpu,
-            _ => Risk::None,
+            (Some(peak), Some(limit)) if peak.value > limit => UsageRisk::Memory,
+            _ if self.covered.is_zero() => UsageRisk::Unknown,
+            (None, Some(_)) => UsageRisk::Unknown,
+            _ if self.above_limit.is_some_and(|above| above > 0) => UsageRisk::Cpu,
+            _ => UsageRisk::None,
         }
     }
 
     /// The new value. A limit of 0 means no limit.
-    pub fn given(&self, key: Key) -> Option<u64> {
+    pub fn new_value(&self, key: ResourceKey) -> Option<u64> {
         self.wanted.get(key).filter(|value| *value > 0 || !key.is_limit())
     }
 
     /// Findings for the user, worst first. `true` marks a warning.
-    pub fn sentences(&self) -> Vec<(bool, String)> {
+    pub fn findings(&self) -> Vec<(bool, String)> {
         let mut out = Vec::new();
-        let span = short(self.span);
+        let span = short_duration(self.span);
         if self.covered.is_zero() {
             return vec![(true, format!("no data for the last {span}: usage is unknown"))];
         }
-        out.push(self.memory_sentence());
-        out.extend(self.cpu_sentence(Key::LimitsCpu, self.above_limit));
-        out.extend(self.cpu_sentence(Key::RequestsCpu, self.above_request));
-        out.push(self.ends());
+        out.push(self.memory_finding());
+        out.extend(self.cpu_finding(ResourceKey::LimitsCpu, self.above_limit));
+        out.extend(self.cpu_finding(ResourceKey::RequestsCpu, self.above_request));
+        out.push(self.restarts_finding());
         let missing = self.span.saturating_sub(self.covered);
-        if missing.as_secs_f64() > self.span.as_secs_f64() * GAP {
-            out.push((true, format!("no data for {} of {span}", short(missing))));
+        if missing.as_secs_f64() > self.span.as_secs_f64() * GAP_TOLERANCE {
+            out.push((true, format!("no data for {} of {span}", short_duration(missing))));
         }
         out.sort_by_key(|(warns, _)| !warns);
         out
     }
 
     /// The finding on restarts and OOM kills.
-    fn ends(&self) -> (bool, String) {
+    fn restarts_finding(&self) -> (bool, String) {
         let count = |count: Option<u64>, one: &str, many: &str| match count {
             None => format!("{many} were not measured"),
             Some(0) => format!("no {many}"),
@@ -107,12 +107,13 @@ impl Found {
         (self.oom_kills.is_some_and(|kills| kills > 0), format!("{restarts}, {kills}"))
     }
 
-    fn memory_sentence(&self) -> (bool, String) {
+    fn memory_finding(&self) -> (bool, String) {
         let Some(peak) = &self.memory else { return (true, "its memory was not measured".to_owned()) };
         let when = peak.at.map_or(String::new(), |at| format!(" at {at:.0}"));
-        let reached = format!("its memory reached {} in pod {}{when}", Key::LimitsMemory.show(peak.value), peak.pod);
-        match self.given(Key::LimitsMemory).map(|limit| Key::LimitsMemory.show(limit)) {
-            Some(limit) if self.risk() == Risk::Memory => {
+        let reached =
+            format!("its memory reached {} in pod {}{when}", ResourceKey::LimitsMemory.display(peak.value), peak.pod);
+        match self.new_value(ResourceKey::LimitsMemory).map(|limit| ResourceKey::LimitsMemory.display(limit)) {
+            Some(limit) if self.risk() == UsageRisk::Memory => {
                 (true, format!("{reached}: above the new limit of {limit}, it would have been OOM-killed"))
             }
             Some(limit) => (false, format!("{reached}, the new limit is {limit}")),
@@ -120,21 +121,21 @@ impl Found {
         }
     }
 
-    fn cpu_sentence(&self, key: Key, above: Option<u64>) -> Option<(bool, String)> {
-        let wanted = key.show(self.given(key)?);
+    fn cpu_finding(&self, key: ResourceKey, above: Option<u64>) -> Option<(bool, String)> {
+        let wanted = key.display(self.new_value(key)?);
         let word = if key.is_limit() { "limit" } else { "request" };
         let (Some(samples), Some(above)) = (self.samples, above) else {
-            let is_said = !key.is_limit() && self.given(Key::LimitsCpu).is_some();
+            let is_said = !key.is_limit() && self.new_value(ResourceKey::LimitsCpu).is_some();
             return (!is_said).then(|| (true, "its CPU was not measured".to_owned()));
         };
-        let most = self.cpu.as_ref().map_or(String::new(), |peak| format!(", at most {}", key.show(peak.value)));
-        let sentence = format!("its CPU was above the new {word} of {wanted} in {above} of {samples} samples{most}");
-        Some((key.is_limit() && above > 0, sentence))
+        let most = self.cpu.as_ref().map_or(String::new(), |peak| format!(", at most {}", key.display(peak.value)));
+        let message = format!("its CPU was above the new {word} of {wanted} in {above} of {samples} samples{most}");
+        Some((key.is_limit() && above > 0, message))
     }
 }
 
 /// Formats a duration with at most two units: `7d`, `1d 4h`, `50m`.
-pub fn short(span: Duration) -> String {
+pub fn short_duration(span: Duration) -> String {
     let (days, hours, minutes) = (span.as_secs() / 86_400, span.as_secs() / 3600 % 24, span.as_secs() / 60 % 60);
     let parts = if days > 0 { [(days, 'd'), (hours, 'h')] } else { [(hours, 'h'), (minutes, 'm')] };
     let parts = parts.iter().filter(|(count, _)| *count > 0).map(|(count, unit)| format!("{count}{unit}"));
@@ -150,8 +151,8 @@ mod tests {
     use crate::core::testing::block;
 
     /// A quiet week for a container whose new limits are 128Mi and 250m.
-    fn week() -> Found {
-        Found {
+    fn week() -> UsageHistory {
+        UsageHistory {
             container: "app".to_owned(),
             span: Duration::from_hours(168),
             covered: Duration::from_hours(168),
@@ -159,9 +160,9 @@ mod tests {
             above_request: None,
             above_limit: Some(0),
             cpu: Some(Peak { value: 90, pod: "web-1".into(), at: None }),
-            cpu_line: Line::default(),
+            cpu_line: PeakSeries::default(),
             memory: Some(Peak { value: 100 << 20, pod: "web-1".into(), at: None }),
-            memory_line: Line::default(),
+            memory_line: PeakSeries::default(),
             restarts: Some(0),
             oom_kills: Some(0),
             wanted: block("limits.cpu=250m,limits.memory=128Mi"),
@@ -170,16 +171,16 @@ mod tests {
 
     #[rstest]
     #[case::quiet(week(), false, "its memory reached 100Mi in pod web-1, the new limit is 128Mi")]
-    #[case::memory(Found { memory: Some(Peak { value: 200 << 20, pod: "web-1".into(), at: None }), ..week() }, true,
+    #[case::memory(UsageHistory { memory: Some(Peak { value: 200 << 20, pod: "web-1".into(), at: None }), ..week() }, true,
         "its memory reached 200Mi in pod web-1: above the new limit of 128Mi, it would have been OOM-killed")]
-    #[case::cpu(Found { above_limit: Some(13), cpu: Some(Peak { value: 400, pod: "web-1".into(), at: None }), ..week() }, true,
+    #[case::cpu(UsageHistory { above_limit: Some(13), cpu: Some(Peak { value: 400, pod: "web-1".into(), at: None }), ..week() }, true,
         "its CPU was above the new limit of 250m in 13 of 2016 samples, at most 400m")]
-    #[case::killed(Found { restarts: Some(3), oom_kills: Some(1), ..week() }, true, "3 restarts, 1 OOM-killed pod")]
-    #[case::gap(Found { covered: Duration::from_hours(140), ..week() }, true, "no data for 1d 4h of 7d")]
-    #[case::unmeasured(Found { memory: None, ..week() }, true, "its memory was not measured")]
-    #[case::nothing(Found { covered: Duration::ZERO, ..week() }, true,
+    #[case::killed(UsageHistory { restarts: Some(3), oom_kills: Some(1), ..week() }, true, "3 restarts, 1 OOM-killed pod")]
+    #[case::gap(UsageHistory { covered: Duration::from_hours(140), ..week() }, true, "no data for 1d 4h of 7d")]
+    #[case::unmeasured(UsageHistory { memory: None, ..week() }, true, "its memory was not measured")]
+    #[case::nothing(UsageHistory { covered: Duration::ZERO, ..week() }, true,
         "no data for the last 7d: usage is unknown")]
-    fn the_worst_comes_first(#[case] found: Found, #[case] warns: bool, #[case] sentence: &str) {
-        assert_eq!(found.sentences()[0], (warns, sentence.to_owned()));
+    fn the_worst_comes_first(#[case] found: UsageHistory, #[case] warns: bool, #[case] message: &str) {
+        assert_eq!(found.findings()[0], (warns, message.to_owned()));
     }
 }

@@ -9,86 +9,88 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-pub use self::found::{Found, Peak, Risk, short};
-pub use self::line::Line;
-use super::analysis::selector::Selector;
-use super::analysis::series::{Answer, whole};
-use super::resources::{Key, Resources};
+pub use self::found::{Peak, UsageHistory, UsageRisk, short_duration};
+pub use self::line::PeakSeries;
+use super::analysis::selector::SeriesSelector;
+use super::analysis::series::{QueryResult, round_to_u64};
+use super::resources::{ResourceKey, Resources};
 
 /// CPU usage is averaged over this window, so shorter bursts are not visible.
-pub const MEAN: Duration = Duration::from_mins(5);
+pub const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);
 
 /// Maximum number of chart columns.
-const PARTS: u32 = 28;
+const MAX_BUCKETS: u32 = 28;
 
 /// The history queries for one container, over a period that ends now.
 #[derive(Clone, Copy, Debug)]
-pub struct Past<'a> {
+pub struct UsageQueries<'a> {
     /// Its `lookback` is the period.
-    pub selector: Selector<'a>,
+    pub selector: SeriesSelector<'a>,
     pub container: &'a str,
     /// The new values.
-    pub wanted: &'a Resources,
+    pub target: &'a Resources,
 }
 
 /// One history query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ask {
+pub enum UsageQuery {
     /// The number of CPU usage samples.
     Samples,
     /// The number of samples above the new value of this key.
-    Above(Key),
+    Above(ResourceKey),
     /// The pod with the highest CPU usage.
     Cpu,
     /// The pod with the highest memory usage.
     Memory,
     /// The peak across pods in each time bucket.
-    CpuLine,
-    MemoryLine,
+    CpuSeries,
+    MemorySeries,
     /// When there was any data.
-    Data,
+    Coverage,
     Restarts,
     /// The number of OOM-killed pods.
     OomKills,
 }
 
-impl Past<'_> {
+impl UsageQueries<'_> {
     /// The queries that these values need.
-    pub fn asks(&self) -> Vec<Ask> {
-        let cpu = [Key::RequestsCpu, Key::LimitsCpu].into_iter().filter(|key| self.wanted.get(*key).is_some());
-        let above = cpu.map(Ask::Above);
+    pub fn required_queries(&self) -> Vec<UsageQuery> {
+        let cpu = [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu]
+            .into_iter()
+            .filter(|key| self.target.get(*key).is_some());
+        let above = cpu.map(UsageQuery::Above);
         let always = [
-            Ask::Data,
-            Ask::Samples,
-            Ask::Cpu,
-            Ask::CpuLine,
-            Ask::Memory,
-            Ask::MemoryLine,
-            Ask::Restarts,
-            Ask::OomKills,
+            UsageQuery::Coverage,
+            UsageQuery::Samples,
+            UsageQuery::Cpu,
+            UsageQuery::CpuSeries,
+            UsageQuery::Memory,
+            UsageQuery::MemorySeries,
+            UsageQuery::Restarts,
+            UsageQuery::OomKills,
         ];
         always.into_iter().chain(above).collect()
     }
 
     /// The length of a chart bucket.
-    fn part(&self) -> Duration {
-        Duration::from_secs((self.selector.lookback / PARTS).as_secs().max(MEAN.as_secs()))
+    fn bucket_length(&self) -> Duration {
+        Duration::from_secs((self.selector.lookback / MAX_BUCKETS).as_secs().max(CPU_RATE_WINDOW.as_secs()))
     }
 
     /// The evaluation time. Subqueries align to multiples of their step, so chart queries are evaluated at the end of
     /// the current bucket.
-    pub fn moment(&self, ask: Ask, now: Timestamp) -> Timestamp {
-        if !matches!(ask, Ask::CpuLine | Ask::MemoryLine) {
+    pub fn evaluation_time(&self, ask: UsageQuery, now: Timestamp) -> Timestamp {
+        if !matches!(ask, UsageQuery::CpuSeries | UsageQuery::MemorySeries) {
             return now;
         }
-        let (part, now) = (self.part().as_secs().cast_signed(), now.as_second());
+        let (part, now) = (self.bucket_length().as_secs().cast_signed(), now.as_second());
         Timestamp::from_second(now + (-now).rem_euclid(part)).unwrap_or(Timestamp::MAX)
     }
 
-    pub fn query(&self, ask: Ask) -> String {
+    pub fn query(&self, ask: UsageQuery) -> String {
         let (matchers, pod, span) = (self.matchers(), &self.selector.source.label_names.pod, self.selector.window());
-        let part = format!("{}s", self.part().as_secs());
-        let (mean, by) = (MEAN.as_secs(), format!("max by ({pod})"));
+        let part = format!("{}s", self.bucket_length().as_secs());
+        let (mean, by) = (CPU_RATE_WINDOW.as_secs(), format!("max by ({pod})"));
         // Replicated servers or scrape jobs duplicate series; count each pod once.
         let cpu = format!("{by} (rate(container_cpu_usage_seconds_total{{{matchers}}}[{mean}s]))");
         let grown = |metric: &str| {
@@ -96,32 +98,32 @@ impl Past<'_> {
             format!("sum({by} (max_over_time({series}) - min_over_time({series})))")
         };
         match ask {
-            Ask::Samples => format!("sum(count_over_time(({cpu})[{span}:{mean}s]))"),
-            Ask::Above(key) => {
-                let line = self.wanted.get(key).unwrap_or_default();
+            UsageQuery::Samples => format!("sum(count_over_time(({cpu})[{span}:{mean}s]))"),
+            UsageQuery::Above(key) => {
+                let line = self.target.get(key).unwrap_or_default();
                 format!("sum(sum_over_time(({cpu} > bool {}.{:03})[{span}:{mean}s]))", line / 1000, line % 1000)
             }
-            Ask::Cpu => format!("topk(1, max_over_time(({cpu})[{span}:{mean}s]))"),
-            Ask::Memory => {
+            UsageQuery::Cpu => format!("topk(1, max_over_time(({cpu})[{span}:{mean}s]))"),
+            UsageQuery::Memory => {
                 format!("topk(1, {by} (max_over_time(container_memory_working_set_bytes{{{matchers}}}[{span}])))")
             }
-            Ask::CpuLine => format!("max(max_over_time(({cpu})[{part}:{mean}s]))[{span}:{part}]"),
-            Ask::MemoryLine => {
+            UsageQuery::CpuSeries => format!("max(max_over_time(({cpu})[{part}:{mean}s]))[{span}:{part}]"),
+            UsageQuery::MemorySeries => {
                 format!("max(max_over_time(container_memory_working_set_bytes{{{matchers}}}[{part}]))[{span}:{part}]")
             }
-            Ask::Data => format!("count(container_memory_working_set_bytes{{{matchers}}})[{span}:{mean}s]"),
-            Ask::Restarts => grown("kube_pod_container_status_restarts_total"),
+            UsageQuery::Coverage => format!("count(container_memory_working_set_bytes{{{matchers}}})[{span}:{mean}s]"),
+            UsageQuery::Restarts => grown("kube_pod_container_status_restarts_total"),
             // cAdvisor's OOM counter disappears with the killed container.
-            Ask::OomKills => format!(
+            UsageQuery::OomKills => format!(
                 "sum({by} (max_over_time(kube_pod_container_status_last_terminated_reason{{{matchers},reason=\"OOMKilled\"}}[{span}])))"
             ),
         }
     }
 
     /// The query for this pod's raw memory samples in the bucket that ends at the evaluation time.
-    pub fn memory_in_part(&self, pod: &str) -> String {
+    pub fn memory_in_bucket(&self, pod: &str) -> String {
         let name = &self.selector.source.label_names.pod;
-        let part = self.part().as_secs();
+        let part = self.bucket_length().as_secs();
         format!("container_memory_working_set_bytes{{{},{name}=\"{pod}\"}}[{part}s]", self.matchers())
     }
 
@@ -131,34 +133,39 @@ impl Past<'_> {
     }
 
     /// Builds the history from the query results.
-    pub fn found(&self, answers: &[(Ask, Answer)], now: Timestamp) -> Found {
-        let line = |ask: Ask, scale: f64| {
-            let points = answers.iter().find(|(asked, _)| *asked == ask).map_or(&[][..], |(_, answer)| &answer.line);
-            Line::new(self.moment(ask, now), self.part(), self.selector.lookback, points, scale)
+    pub fn to_history(&self, answers: &[(UsageQuery, QueryResult)], now: Timestamp) -> UsageHistory {
+        let line = |ask: UsageQuery, scale: f64| {
+            let points =
+                answers.iter().find(|(asked, _)| *asked == ask).map_or(&[][..], |(_, answer)| &answer.raw_points);
+            PeakSeries::new(self.evaluation_time(ask, now), self.bucket_length(), self.selector.lookback, points, scale)
         };
-        let answer = |ask: Ask| answers.iter().find(|(asked, _)| *asked == ask)?.1.series.first();
-        let number = |ask| Some(whole(answer(ask)?.trace.last.value));
-        let peak = |ask: Ask, scale: f64| {
+        let answer = |ask: UsageQuery| answers.iter().find(|(asked, _)| *asked == ask)?.1.series.first();
+        let number = |ask| Some(round_to_u64(answer(ask)?.trace.last.value));
+        let peak = |ask: UsageQuery, scale: f64| {
             let series = answer(ask)?;
-            Some(Peak { value: whole(series.trace.last.value * scale), pod: series.labels.pod.clone(), at: None })
+            Some(Peak {
+                value: round_to_u64(series.trace.last.value * scale),
+                pod: series.labels.pod.clone(),
+                at: None,
+            })
         };
-        let points = answer(Ask::Data).map_or(0, |series| series.trace.samples);
-        Found {
+        let points = answer(UsageQuery::Coverage).map_or(0, |series| series.trace.samples);
+        UsageHistory {
             container: self.container.to_owned(),
             span: self.selector.lookback,
-            covered: MEAN.saturating_mul(points).min(self.selector.lookback),
-            samples: number(Ask::Samples),
-            above_request: number(Ask::Above(Key::RequestsCpu)),
-            above_limit: number(Ask::Above(Key::LimitsCpu)),
-            cpu: peak(Ask::Cpu, 1000.0),
-            cpu_line: line(Ask::CpuLine, 1000.0),
-            memory: peak(Ask::Memory, 1.0),
-            memory_line: line(Ask::MemoryLine, 1.0),
-            restarts: number(Ask::Restarts),
+            covered: CPU_RATE_WINDOW.saturating_mul(points).min(self.selector.lookback),
+            samples: number(UsageQuery::Samples),
+            above_request: number(UsageQuery::Above(ResourceKey::RequestsCpu)),
+            above_limit: number(UsageQuery::Above(ResourceKey::LimitsCpu)),
+            cpu: peak(UsageQuery::Cpu, 1000.0),
+            cpu_line: line(UsageQuery::CpuSeries, 1000.0),
+            memory: peak(UsageQuery::Memory, 1.0),
+            memory_line: line(UsageQuery::MemorySeries, 1.0),
+            restarts: number(UsageQuery::Restarts),
             // kube-state-metrics only has this series after a termination, so its absence means zero if restarts are
             // reported.
-            oom_kills: number(Ask::OomKills).or_else(|| number(Ask::Restarts).map(|_| 0)),
-            wanted: *self.wanted,
+            oom_kills: number(UsageQuery::OomKills).or_else(|| number(UsageQuery::Restarts).map(|_| 0)),
+            wanted: *self.target,
         }
     }
 }

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::core::quantity::{Bytes, Millicores};
-use crate::core::resources::{Key, Resources};
+use crate::core::resources::{ResourceKey, Resources};
 
 /// A container's `resources`, including keys other than cpu and memory, in the server's canonical form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub struct Block {
+pub struct ResourceBlock {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "quantities")]
     pub requests: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "quantities")]
@@ -26,15 +26,15 @@ fn quantities<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, Str
     Ok(BTreeMap::deserialize(from)?.into_iter().map(|(name, amount)| (name, text(amount))).collect())
 }
 
-impl Block {
+impl ResourceBlock {
     /// This block with `values` applied. An equal value keeps its existing form.
     #[must_use]
     pub fn with(&self, values: &Resources) -> Self {
         let mut out = self.clone();
         for (key, value) in values.present() {
             if self.value(key) != Some(value) {
-                let (half, name) = out.half(key);
-                half.insert(name.to_owned(), spelled(key, value));
+                let (half, name) = out.section_mut(key);
+                half.insert(name.to_owned(), canonical_quantity(key, value));
             }
         }
         out
@@ -54,7 +54,7 @@ impl Block {
     }
 
     /// A value in millicores or bytes. Quantities from an API server always parse.
-    pub fn value(&self, key: Key) -> Option<u64> {
+    pub fn value(&self, key: ResourceKey) -> Option<u64> {
         let (half, name) = key.path().split_once('.')?;
         let text = if half == "requests" { &self.requests } else { &self.limits }.get(name)?;
         if key.is_cpu() {
@@ -67,7 +67,7 @@ impl Block {
     /// The cpu and memory values.
     pub fn values(&self) -> Resources {
         let mut out = Resources::default();
-        for key in Key::ALL {
+        for key in ResourceKey::ALL {
             out.set(key, self.value(key));
         }
         out
@@ -91,18 +91,18 @@ impl Block {
         values.present().all(|(key, value)| self.value(key) == Some(value))
     }
 
-    fn half(&mut self, key: Key) -> (&mut BTreeMap<String, String>, &'static str) {
+    fn section_mut(&mut self, key: ResourceKey) -> (&mut BTreeMap<String, String>, &'static str) {
         match key {
-            Key::RequestsCpu => (&mut self.requests, "cpu"),
-            Key::RequestsMemory => (&mut self.requests, "memory"),
-            Key::LimitsCpu => (&mut self.limits, "cpu"),
-            Key::LimitsMemory => (&mut self.limits, "memory"),
+            ResourceKey::RequestsCpu => (&mut self.requests, "cpu"),
+            ResourceKey::RequestsMemory => (&mut self.requests, "memory"),
+            ResourceKey::LimitsCpu => (&mut self.limits, "cpu"),
+            ResourceKey::LimitsMemory => (&mut self.limits, "memory"),
         }
     }
 }
 
 /// The canonical quantity: a binary suffix if one divides the value, otherwise the largest decimal one.
-fn spelled(key: Key, value: u64) -> String {
+fn canonical_quantity(key: ResourceKey, value: u64) -> String {
     if key.is_cpu() {
         return decimal(value, &["m", "", "k", "M", "G", "T", "P"]);
     }
@@ -130,21 +130,21 @@ mod tests {
 
     /// A Kubernetes 1.37 API server returns these forms unchanged.
     #[rstest]
-    #[case(Key::RequestsCpu, "1000m", "1")]
-    #[case(Key::RequestsCpu, "0.5", "500m")]
-    #[case(Key::LimitsCpu, "2000", "2k")]
-    #[case(Key::LimitsMemory, "1024Mi", "1Gi")]
-    #[case(Key::LimitsMemory, "1.5Gi", "1536Mi")]
-    #[case(Key::LimitsMemory, "1000000000", "1G")]
-    #[case(Key::LimitsMemory, "128974848000m", "123Mi")]
-    #[case(Key::LimitsMemory, "0", "0")]
-    fn quantities_use_the_canonical_form(#[case] key: Key, #[case] text: &str, #[case] want: &str) {
+    #[case(ResourceKey::RequestsCpu, "1000m", "1")]
+    #[case(ResourceKey::RequestsCpu, "0.5", "500m")]
+    #[case(ResourceKey::LimitsCpu, "2000", "2k")]
+    #[case(ResourceKey::LimitsMemory, "1024Mi", "1Gi")]
+    #[case(ResourceKey::LimitsMemory, "1.5Gi", "1536Mi")]
+    #[case(ResourceKey::LimitsMemory, "1000000000", "1G")]
+    #[case(ResourceKey::LimitsMemory, "128974848000m", "123Mi")]
+    #[case(ResourceKey::LimitsMemory, "0", "0")]
+    fn quantities_use_the_canonical_form(#[case] key: ResourceKey, #[case] text: &str, #[case] want: &str) {
         let value =
             if key.is_cpu() { Millicores::parse(text).unwrap().get() } else { Bytes::parse(text).unwrap().get() };
-        assert_eq!(spelled(key, value), want);
+        assert_eq!(canonical_quantity(key, value), want);
     }
 
-    fn read(text: &str) -> Block {
+    fn read(text: &str) -> ResourceBlock {
         serde_json::from_str(text).unwrap()
     }
 

@@ -4,28 +4,28 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::block::Block;
-use super::template::Template;
+use super::block::ResourceBlock;
+use super::template::TemplateResources;
 use crate::core::resources::ContainerResources;
 
 /// Resource blocks by container name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Blocks {
+pub struct PolicyBlocks {
     /// The complete desired blocks.
-    pub want: BTreeMap<String, Block>,
+    pub want: BTreeMap<String, ResourceBlock>,
     /// Blocks that `want` may replace. Any other incoming block is the user's choice and is kept.
-    pub from: BTreeMap<String, Vec<Block>>,
+    pub from: BTreeMap<String, Vec<ResourceBlock>>,
     /// Blocks that stay in the template when a stale manifest is applied: the current and earlier `want`.
-    pub kept: BTreeMap<String, Vec<Block>>,
+    pub kept: BTreeMap<String, Vec<ResourceBlock>>,
 }
 
 /// Maximum blocks remembered per container. The first is the manifest's and is never dropped.
-const MOST: usize = 16;
+const MAX_BLOCKS: usize = 16;
 
-impl Blocks {
+impl PolicyBlocks {
     /// The blocks for applying `values` to the template. `before` comes from the policy of an earlier revision. Returns
     /// `None` if a container is not in the template.
-    pub fn new(template: &Template, values: &ContainerResources, before: Option<&Self>) -> Option<Self> {
+    pub fn new(template: &TemplateResources, values: &ContainerResources, before: Option<&Self>) -> Option<Self> {
         let mut out = Self::default();
         for (name, values) in values {
             let now = template.get(name)?;
@@ -43,20 +43,20 @@ impl Blocks {
             let merged = from.iter().flat_map(|from| kept.iter().map(|live| from.applied_over(live)));
             let merged = merged.collect::<Vec<_>>();
             from.extend(merged);
-            let from = few(from, Some(&want));
+            let from = dedup_and_cap(from, Some(&want));
             // This container already has the values.
             if from.is_empty() {
                 continue;
             }
             out.from.insert(name.clone(), from);
-            out.kept.insert(name.clone(), few(kept, None));
+            out.kept.insert(name.clone(), dedup_and_cap(kept, None));
             out.want.insert(name.clone(), want);
         }
         Some(out)
     }
 
     /// The blocks that hold the current template, if every container has an earlier `want`.
-    pub fn keeping(&self, template: &Template) -> Option<Self> {
+    pub fn holding_current(&self, template: &TemplateResources) -> Option<Self> {
         let mut out = self.clone();
         for (name, want) in &mut out.want {
             let now = template.get(name)?;
@@ -72,25 +72,25 @@ impl Blocks {
         Some(out)
     }
 
-    fn of(&self, name: &str) -> Option<(&Block, &[Block], &[Block])> {
+    fn of(&self, name: &str) -> Option<(&ResourceBlock, &[ResourceBlock], &[ResourceBlock])> {
         Some((self.want.get(name)?, self.from.get(name)?, self.kept.get(name)?))
     }
 
     /// One replaceable block per container, which a probe sends to trigger the policy.
-    pub fn base(&self) -> BTreeMap<String, Block> {
+    pub fn base(&self) -> BTreeMap<String, ResourceBlock> {
         self.from.iter().filter_map(|(name, from)| Some((name.clone(), from.first()?.clone()))).collect()
     }
 }
 
 /// Deduplicates in order, drops `except`, and caps the length.
-fn few(all: Vec<Block>, except: Option<&Block>) -> Vec<Block> {
-    let mut out = Vec::<Block>::new();
+fn dedup_and_cap(all: Vec<ResourceBlock>, except: Option<&ResourceBlock>) -> Vec<ResourceBlock> {
+    let mut out = Vec::<ResourceBlock>::new();
     for block in all {
         if Some(&block) != except && !out.contains(&block) {
             out.push(block);
         }
     }
-    while out.len() > MOST {
+    while out.len() > MAX_BLOCKS {
         out.remove(1);
     }
     out
@@ -103,13 +103,15 @@ mod tests {
     use super::*;
     use crate::core::testing::containers;
 
-    fn template(resources: &serde_json::Value) -> Template {
+    fn template(resources: &serde_json::Value) -> TemplateResources {
         let containers = json!([{"name": "app", "resources": resources}, {"name": "side", "resources": {}}]);
-        Template::of(&json!({"metadata": {"uid": "u"}, "spec": {"template": {"spec": {"containers": containers}}}}))
-            .unwrap()
+        TemplateResources::of(
+            &json!({"metadata": {"uid": "u"}, "spec": {"template": {"spec": {"containers": containers}}}}),
+        )
+        .unwrap()
     }
 
-    fn block(cpu: &str) -> Block {
+    fn block(cpu: &str) -> ResourceBlock {
         serde_json::from_value(json!({"requests": {"cpu": cpu}})).unwrap()
     }
 
@@ -119,8 +121,8 @@ mod tests {
 
     #[test]
     fn the_first_revision_replaces_the_templates_block() {
-        let got =
-            Blocks::new(&template(&json!({"requests": {"cpu": "100m"}})), &app("requests.cpu=250m"), None).unwrap();
+        let got = PolicyBlocks::new(&template(&json!({"requests": {"cpu": "100m"}})), &app("requests.cpu=250m"), None)
+            .unwrap();
         assert_eq!(got.want["app"], block("250m"));
         assert_eq!(got.from["app"], [block("100m")]);
         assert_eq!(got.kept["app"], [block("250m")]);
@@ -129,38 +131,42 @@ mod tests {
 
     #[test]
     fn a_key_that_the_template_lacks_stays_when_a_stale_manifest_is_applied() {
-        let got =
-            Blocks::new(&template(&json!({"requests": {"cpu": "100m"}})), &app("requests.cpu=1,limits.cpu=1"), None);
+        let got = PolicyBlocks::new(
+            &template(&json!({"requests": {"cpu": "100m"}})),
+            &app("requests.cpu=1,limits.cpu=1"),
+            None,
+        );
         let merged = serde_json::from_value(json!({"requests": {"cpu": "100m"}, "limits": {"cpu": "1"}})).unwrap();
         assert_eq!(got.unwrap().from["app"], [block("100m"), merged]);
     }
 
     #[test]
     fn the_next_revision_replaces_and_holds_the_earlier_ones() {
-        let first = Blocks::new(&template(&json!({"requests": {"cpu": "1"}})), &app("requests.cpu=2"), None).unwrap();
+        let first =
+            PolicyBlocks::new(&template(&json!({"requests": {"cpu": "1"}})), &app("requests.cpu=2"), None).unwrap();
         let carried = template(&json!({"requests": {"cpu": "2"}}));
-        let second = Blocks::new(&carried, &app("requests.cpu=3"), Some(&first)).unwrap();
+        let second = PolicyBlocks::new(&carried, &app("requests.cpu=3"), Some(&first)).unwrap();
         assert_eq!(second.from["app"], [block("1"), block("2")]);
         assert_eq!(second.kept["app"], [block("2"), block("3")]);
         // Returning to an earlier revision: the current `want` is never in `from`.
         let carried = template(&json!({"requests": {"cpu": "3"}}));
-        let third = Blocks::new(&carried, &app("requests.cpu=2"), Some(&second)).unwrap();
+        let third = PolicyBlocks::new(&carried, &app("requests.cpu=2"), Some(&second)).unwrap();
         assert_eq!((third.want["app"].clone(), &third.from["app"]), (block("2"), &vec![block("1"), block("3")]));
         // The last revision is withdrawn before it reaches the template: the previous one is held.
         let carried = template(&json!({"requests": {"cpu": "2"}}));
-        let kept = second.keeping(&carried).unwrap();
+        let kept = second.holding_current(&carried).unwrap();
         assert_eq!(
             (&kept.want["app"], &kept.from["app"], &kept.kept["app"]),
             (&block("2"), &vec![block("1")], &vec![block("2")])
         );
-        assert_eq!(first.keeping(&template(&json!({"requests": {"cpu": "1"}}))), None);
+        assert_eq!(first.holding_current(&template(&json!({"requests": {"cpu": "1"}}))), None);
         // The user set other values in between, which resets the history.
         let own = template(&json!({"requests": {"cpu": "9"}}));
-        assert_eq!(Blocks::new(&own, &app("requests.cpu=2"), Some(&second)).unwrap().from["app"], [block("9")]);
+        assert_eq!(PolicyBlocks::new(&own, &app("requests.cpu=2"), Some(&second)).unwrap().from["app"], [block("9")]);
     }
 
     #[test]
     fn a_missing_container_yields_no_blocks() {
-        assert_eq!(Blocks::new(&template(&json!({})), &containers(&[("web", "requests.cpu=1")]), None), None);
+        assert_eq!(PolicyBlocks::new(&template(&json!({})), &containers(&[("web", "requests.cpu=1")]), None), None);
     }
 }

@@ -6,30 +6,30 @@ use std::fmt;
 use serde_json::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Delivery {
+pub enum ManagedBy {
     Flux,
     ArgoCd,
     Helm,
 }
 
 /// Each tool's labels, most specific first: Flux and Argo CD also deploy Helm charts.
-const LABELS: [(&str, Option<&str>, Delivery); 4] = [
-    ("kustomize.toolkit.fluxcd.io/name", None, Delivery::Flux),
-    ("helm.toolkit.fluxcd.io/name", None, Delivery::Flux),
-    ("argocd.argoproj.io/instance", None, Delivery::ArgoCd),
-    ("app.kubernetes.io/managed-by", Some("Helm"), Delivery::Helm),
+const LABELS: [(&str, Option<&str>, ManagedBy); 4] = [
+    ("kustomize.toolkit.fluxcd.io/name", None, ManagedBy::Flux),
+    ("helm.toolkit.fluxcd.io/name", None, ManagedBy::Flux),
+    ("argocd.argoproj.io/instance", None, ManagedBy::ArgoCd),
+    ("app.kubernetes.io/managed-by", Some("Helm"), ManagedBy::Helm),
 ];
-const ANNOTATIONS: [(&str, Option<&str>, Delivery); 2] =
-    [("argocd.argoproj.io/tracking-id", None, Delivery::ArgoCd), ("meta.helm.sh/release-name", None, Delivery::Helm)];
-const MANAGERS: [(&str, Delivery); 5] = [
-    ("kustomize-controller", Delivery::Flux),
-    ("helm-controller", Delivery::Flux),
-    ("argocd-controller", Delivery::ArgoCd),
-    ("argocd-application-controller", Delivery::ArgoCd),
-    ("helm", Delivery::Helm),
+const ANNOTATIONS: [(&str, Option<&str>, ManagedBy); 2] =
+    [("argocd.argoproj.io/tracking-id", None, ManagedBy::ArgoCd), ("meta.helm.sh/release-name", None, ManagedBy::Helm)];
+const MANAGERS: [(&str, ManagedBy); 5] = [
+    ("kustomize-controller", ManagedBy::Flux),
+    ("helm-controller", ManagedBy::Flux),
+    ("argocd-controller", ManagedBy::ArgoCd),
+    ("argocd-application-controller", ManagedBy::ArgoCd),
+    ("helm", ManagedBy::Helm),
 ];
 
-impl Delivery {
+impl ManagedBy {
     /// From the `metadata` of a workload.
     pub fn of(meta: &Value) -> Option<Self> {
         let marked = |part: &str, marks: &[(&str, Option<&str>, Self)]| {
@@ -49,7 +49,7 @@ impl Delivery {
     }
 
     /// When the tool next applies the manifest, as a phrase.
-    pub const fn next(self) -> &'static str {
+    pub const fn next_sync(self) -> &'static str {
         match self {
             Self::Flux => "the next Flux sync",
             Self::ArgoCd => "the next Argo CD sync",
@@ -75,7 +75,7 @@ impl Delivery {
     }
 }
 
-impl fmt::Display for Delivery {
+impl fmt::Display for ManagedBy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Flux => "Flux",
@@ -93,15 +93,15 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case(json!({"labels": {"kustomize.toolkit.fluxcd.io/name": "shop"}}), Some(Delivery::Flux))]
-    #[case(json!({"managedFields": [{"manager": "kubectl"}, {"manager": "kustomize-controller"}]}), Some(Delivery::Flux))]
-    #[case(json!({"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:c/web"}}), Some(Delivery::ArgoCd))]
-    #[case(json!({"labels": {"app.kubernetes.io/managed-by": "Helm"}}), Some(Delivery::Helm))]
+    #[case(json!({"labels": {"kustomize.toolkit.fluxcd.io/name": "shop"}}), Some(ManagedBy::Flux))]
+    #[case(json!({"managedFields": [{"manager": "kubectl"}, {"manager": "kustomize-controller"}]}), Some(ManagedBy::Flux))]
+    #[case(json!({"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:c/web"}}), Some(ManagedBy::ArgoCd))]
+    #[case(json!({"labels": {"app.kubernetes.io/managed-by": "Helm"}}), Some(ManagedBy::Helm))]
     // A chart deployed by Flux.
-    #[case(json!({"labels": {"app.kubernetes.io/managed-by": "Helm", "helm.toolkit.fluxcd.io/name": "shop"}}), Some(Delivery::Flux))]
+    #[case(json!({"labels": {"app.kubernetes.io/managed-by": "Helm", "helm.toolkit.fluxcd.io/name": "shop"}}), Some(ManagedBy::Flux))]
     #[case(json!({"labels": {"app.kubernetes.io/managed-by": "kustomize"}, "managedFields": [{"manager": "kubectl"}]}), None)]
     #[case(json!({}), None)]
-    fn the_managing_tool_is_detected(#[case] meta: Value, #[case] want: Option<Delivery>) {
-        assert_eq!(Delivery::of(&meta), want);
+    fn the_managing_tool_is_detected(#[case] meta: Value, #[case] want: Option<ManagedBy>) {
+        assert_eq!(ManagedBy::of(&meta), want);
     }
 }

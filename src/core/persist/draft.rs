@@ -7,15 +7,15 @@ use jiff::Timestamp;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::blocks::Blocks;
+use super::blocks::PolicyBlocks;
 use super::literal;
-use super::order::Order;
-use crate::core::resources::{ContainerResources, Key};
+use super::order::PersistRequest;
+use crate::core::resources::{ContainerResources, ResourceKey};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 /// The types of policy for a workload. Each has a binding of the same name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Form {
+pub enum PolicyType {
     /// Mutates the template on its next update.
     Template,
     /// Mutates pods on creation.
@@ -24,7 +24,7 @@ pub enum Form {
     Warning,
 }
 
-impl Form {
+impl PolicyType {
     pub const ALL: [Self; 3] = [Self::Template, Self::Pods, Self::Warning];
 
     pub const fn kind(self) -> &'static str {
@@ -42,7 +42,7 @@ impl Form {
         }
     }
 
-    const fn text(self) -> &'static str {
+    const fn manifest_template(self) -> &'static str {
         match self {
             Self::Template => include_str!("template-policy.yaml"),
             Self::Pods => include_str!("pod-policy.yaml"),
@@ -53,12 +53,12 @@ impl Form {
 
 /// The rendered manifests of a policy and its binding.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Draft {
-    pub form: Form,
+pub struct PolicyManifest {
+    pub form: PolicyType,
     pub name: String,
     /// Two YAML documents: the policy, then its binding.
     pub text: String,
-    pub blocks: Blocks,
+    pub blocks: PolicyBlocks,
     /// The short revision.
     pub revision: String,
     /// UIDs of the owners whose pods the policy mutates.
@@ -66,28 +66,28 @@ pub struct Draft {
 }
 
 /// Maximum length of an object name.
-const LONGEST: usize = 253;
+const MAX_NAME_LEN: usize = 253;
 
 /// The policy name. It is deterministic, so a workload never gets a duplicate policy. Long names are truncated and
 /// suffixed with a hash.
-pub fn name_of(form: Form, workload: &WorkloadRef) -> String {
+pub fn policy_name(form: PolicyType, workload: &WorkloadRef) -> String {
     // Namespaces contain no dots, so names cannot collide.
     let name = format!("{}-{}.{}.{}", form.prefix(), workload.namespace, plural(workload.kind), workload.name);
-    if name.len() <= LONGEST {
+    if name.len() <= MAX_NAME_LEN {
         return name;
     }
     let digest = Sha256::digest(name.as_bytes());
     let tail = format!("-{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3]);
-    format!("{}{tail}", name[..LONGEST - tail.len()].trim_end_matches(['-', '.']))
+    format!("{}{tail}", name[..MAX_NAME_LEN - tail.len()].trim_end_matches(['-', '.']))
 }
 
 fn plural(kind: WorkloadKind) -> String {
     format!("{}s", kind.singular())
 }
 
-impl Draft {
-    pub(super) fn new(form: Form, order: &Order, blocks: &Blocks) -> Self {
-        let name = name_of(form, &order.workload);
+impl PolicyManifest {
+    pub(super) fn new(form: PolicyType, order: &PersistRequest, blocks: &PolicyBlocks) -> Self {
+        let name = policy_name(form, &order.workload);
         let owners = order.owners.iter().map(|uid| literal::text(uid)).collect::<Vec<_>>();
         let values = [
             ("name", name.clone()),
@@ -107,7 +107,7 @@ impl Draft {
             ("values", changes(blocks, &order.target, |_, now| now.to_owned())),
             ("replaced", changes(blocks, &order.target, |before, _| before.to_owned())),
         ];
-        let text = fill(form.text(), &BTreeMap::from(values));
+        let text = fill(form.manifest_template(), &BTreeMap::from(values));
         let (revision, owners) = (order.revision.clone(), order.owners.clone());
         Self { form, name, text, blocks: blocks.clone(), revision, owners }
     }
@@ -134,28 +134,28 @@ fn quoted(text: &str) -> String {
 }
 
 /// Maximum containers listed in a warning.
-const NAMED: usize = 3;
+const MAX_CONTAINERS: usize = 3;
 
 /// `app: requests.cpu 100m -> 250m`, for a warning. Names and quantities need no escaping.
-fn changes(blocks: &Blocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
+fn changes(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
     let base = blocks.base();
     let one = |(name, values): (&String, &crate::core::resources::Resources)| {
-        let shown = |key: Key, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));
-        let before = |key: Key| shown(key, base.get(name).and_then(|block| block.value(key)));
+        let shown = |key: ResourceKey, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));
+        let before = |key: ResourceKey| shown(key, base.get(name).and_then(|block| block.value(key)));
         let values = values.present().map(|(key, now)| format!("{key} {}", show(&before(key), &key.exact(now))));
         format!("{name}: {}", values.collect::<Vec<_>>().join(", "))
     };
-    let mut text = target.iter().take(NAMED).map(one).collect::<Vec<_>>().join("; ");
-    if target.len() > NAMED {
-        let _ = write!(text, "; and {} more containers", target.len() - NAMED);
+    let mut text = target.iter().take(MAX_CONTAINERS).map(one).collect::<Vec<_>>().join("; ");
+    if target.len() > MAX_CONTAINERS {
+        let _ = write!(text, "; and {} more containers", target.len() - MAX_CONTAINERS);
     }
     text
 }
 
 /// A kapr policy installed in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Installed {
-    pub form: Form,
+pub struct InstalledPolicy {
+    pub form: PolicyType,
     pub name: String,
     pub workload: WorkloadRef,
     /// UID of the workload it was created for.
@@ -166,12 +166,12 @@ pub struct Installed {
     pub by: String,
     pub created_at: Option<Timestamp>,
     /// `None` if the policy was edited and can no longer be parsed.
-    pub blocks: Option<Blocks>,
+    pub blocks: Option<PolicyBlocks>,
     /// A policy without a binding has no effect.
     pub bound: bool,
 }
 
-impl Installed {
+impl InstalledPolicy {
     /// Parses a policy object; `None` if kapr did not create it.
     pub fn of(policy: &Value, bound: bool) -> Option<Self> {
         let meta = &policy["metadata"];
@@ -180,10 +180,10 @@ impl Installed {
         let (kind, workload) = note("workload")?.split_once('/')?;
         let kind = WorkloadKind::parse(kind)?;
         let workload = WorkloadRef { kind, namespace: note("namespace")?.to_owned(), name: workload.to_owned() };
-        let is_of = |form: &Form| name_of(*form, &workload) == name;
+        let is_of = |form: &PolicyType| policy_name(*form, &workload) == name;
         let form = match policy["kind"].as_str() {
-            Some("ValidatingAdmissionPolicy") => Some(Form::Warning).filter(is_of),
-            _ => [Form::Template, Form::Pods].into_iter().find(is_of),
+            Some("ValidatingAdmissionPolicy") => Some(PolicyType::Warning).filter(is_of),
+            _ => [PolicyType::Template, PolicyType::Pods].into_iter().find(is_of),
         }?;
         Some(Self {
             form,
@@ -199,7 +199,7 @@ impl Installed {
     }
 }
 
-fn read_blocks(policy: &Value) -> Option<Blocks> {
+fn read_blocks(policy: &Value) -> Option<PolicyBlocks> {
     let variables = policy["spec"]["variables"].as_array()?;
     let variable = |name: &str| {
         let found = variables.iter().find(|variable| variable["name"] == name)?;
@@ -207,7 +207,7 @@ fn read_blocks(policy: &Value) -> Option<Blocks> {
     };
     let (want, from) = (variable("want")?, variable("from")?);
     let kept = variable("kept").unwrap_or_else(|| Value::Object(serde_json::Map::new()));
-    Some(Blocks {
+    Some(PolicyBlocks {
         want: serde_json::from_value(want).ok()?,
         from: serde_json::from_value(from).ok()?,
         kept: serde_json::from_value(kept).ok()?,

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::block::Block;
+use super::block::ResourceBlock;
 
 /// One block for each container.
-pub(super) fn blocks(all: &BTreeMap<String, Block>) -> String {
+pub(super) fn blocks(all: &BTreeMap<String, ResourceBlock>) -> String {
     map(all, one)
 }
 
 /// Several blocks for each container.
-pub(super) fn lists(all: &BTreeMap<String, Vec<Block>>) -> String {
+pub(super) fn lists(all: &BTreeMap<String, Vec<ResourceBlock>>) -> String {
     map(all, |blocks| format!("[{}]", blocks.iter().map(one).collect::<Vec<_>>().join(", ")))
 }
 
@@ -22,7 +22,7 @@ fn map<T>(all: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
     format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
 }
 
-fn one(block: &Block) -> String {
+fn one(block: &ResourceBlock) -> String {
     let amounts = |amounts: &BTreeMap<String, String>| map(amounts, |amount| text(amount));
     let mut halves = Vec::new();
     if !block.requests.is_empty() {
@@ -137,21 +137,21 @@ mod tests {
 
     use super::*;
 
-    fn any_block() -> impl Strategy<Value = Block> {
+    fn any_block() -> impl Strategy<Value = ResourceBlock> {
         let amounts = || prop::collection::btree_map("[a-z./-]{1,12}", "[0-9]{1,4}(m|Mi)?", 0..3);
         (
             amounts(),
             amounts(),
             prop::collection::vec(prop::collection::btree_map("name", "[a-z'\\\\]{1,8}", 1..2), 0..2),
         )
-            .prop_map(|(requests, limits, claims)| Block { requests, limits, claims })
+            .prop_map(|(requests, limits, claims)| ResourceBlock { requests, limits, claims })
     }
 
     proptest! {
         #[test]
         fn literals_round_trip(all in prop::collection::btree_map("[a-z-]{1,9}", prop::collection::vec(any_block(), 0..3), 0..3)) {
             let value = read(&lists(&all)).unwrap();
-            prop_assert_eq!(serde_json::from_value::<BTreeMap<String, Vec<Block>>>(value).unwrap(), all);
+            prop_assert_eq!(serde_json::from_value::<BTreeMap<String, Vec<ResourceBlock>>>(value).unwrap(), all);
         }
 
         #[test]
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn blocks_render_as_cel_literals() {
         let block = serde_json::from_str(r#"{"requests":{"cpu":"50m","memory":"32Mi"},"limits":{"memory":"32Mi"}}"#);
-        let all = BTreeMap::from([("app".to_owned(), block.unwrap()), ("side".to_owned(), Block::default())]);
+        let all = BTreeMap::from([("app".to_owned(), block.unwrap()), ("side".to_owned(), ResourceBlock::default())]);
         let want = "{'app': dyn({'requests': {'cpu': '50m', 'memory': '32Mi'}, 'limits': {'memory': '32Mi'}}), 'side': dyn({})}";
         assert_eq!(blocks(&all), want);
         assert_eq!(read("{'a': 1}"), None);

@@ -15,15 +15,17 @@ mod probe;
 mod role;
 mod template;
 
-pub use block::Block;
-pub use blocks::Blocks;
-pub use delivery::Delivery;
-pub use draft::{Draft, Form, Installed, name_of};
-pub use order::{Decision, Order, decide, keeping, proven, refusal, with_earlier};
-pub use owner::Owner;
+pub use block::ResourceBlock;
+pub use blocks::PolicyBlocks;
+pub use delivery::ManagedBy;
+pub use draft::{InstalledPolicy, PolicyManifest, PolicyType, policy_name};
+pub use order::{
+    PersistDecision, PersistRequest, decide, holding_policy, unsupported_reason, validated_values, with_earlier,
+};
+pub use owner::OperatorOwner;
 pub use probe::{Probe, shows_base, shows_want};
-pub use role::Role;
-pub use template::{ContainerBlock, Template};
+pub use role::PolicyRole;
+pub use template::{ContainerBlock, TemplateResources};
 
 use serde::{Deserialize, Serialize};
 
@@ -53,15 +55,15 @@ pub enum Persist {
 
 /// The result of a persistence request.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Kept {
+pub enum PersistOutcome {
     /// The policies are verified to be active: the next template update writes the values.
-    Waiting,
+    Pending,
     /// The template has the values.
-    Carried,
-    /// `left` is set if the objects already written could not be removed.
-    Failed { message: String, left: bool },
+    InTemplate,
+    /// `leftovers` is set if the objects already written could not be removed.
+    Failed { message: String, leftovers: bool },
     /// The result of an adopt task on the template.
-    Template(adopt::Answer),
+    Template(adopt::AdoptionOutcome),
 }
 
 impl Persist {

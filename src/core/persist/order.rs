@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::blocks::Blocks;
-use super::draft::{Draft, Form, Installed};
-use super::template::Template;
-use super::{Owner, Persist};
+use super::blocks::PolicyBlocks;
+use super::draft::{InstalledPolicy, PolicyManifest, PolicyType};
+use super::template::TemplateResources;
+use super::{OperatorOwner, Persist};
 use crate::core::journal::RunStarted;
-use crate::core::resources::{ContainerResources, Key};
+use crate::core::resources::{ContainerResources, ResourceKey};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
 /// A request to persist a run's validated values.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Order {
+pub struct PersistRequest {
     pub workload: WorkloadRef,
     pub uid: String,
     /// The short revision, as in the template's annotation.
@@ -25,32 +25,32 @@ pub struct Order {
     /// The recommendation.
     pub target: ContainerResources,
     /// The recommendation, plus the baseline values of its containers on which all validated pods agree.
-    pub proven: ContainerResources,
+    pub validated: ContainerResources,
     /// UIDs of the owners of the validated pods.
     pub owners: BTreeSet<String>,
 }
 
 /// What a request requires, given the current template.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Decision {
+pub enum PersistDecision {
     /// The template already has the values; no policy is needed.
-    Carried,
+    InTemplate,
     Refused(String),
     /// The policies to install, the template policy first.
     Write {
-        drafts: Vec<Draft>,
+        drafts: Vec<PolicyManifest>,
     },
 }
 
 /// Why this workload cannot be persisted, whatever the values.
-pub fn refusal(kind: WorkloadKind, template: &Template) -> Option<String> {
+pub fn unsupported_reason(kind: WorkloadKind, template: &TemplateResources) -> Option<String> {
     if kind == WorkloadKind::ReplicaSet {
         return Some("a ReplicaSet does not roll out template changes: persist its Deployment".to_owned());
     }
     if kind == WorkloadKind::Job {
         return Some("a Job's template is immutable: set the values in the next Job's manifest".to_owned());
     }
-    if let Some(belongs) = template.owner.as_ref().and_then(Owner::belongs) {
+    if let Some(belongs) = template.owner.as_ref().and_then(OperatorOwner::managed_reason) {
         return Some(format!("it {belongs}"));
     }
     template.opted_out.then(|| "the workload is annotated kapr.dev/persist=off".to_owned())
@@ -58,44 +58,53 @@ pub fn refusal(kind: WorkloadKind, template: &Template) -> Option<String> {
 
 /// Decides which policies to install. `new_pod` is a pod from the current template after admission; only
 /// [`Persist::Pods`] needs it.
-pub fn decide(order: &Order, template: &Template, new_pod: Option<&Template>, installed: &[Installed]) -> Decision {
-    if let Some(refusal) = refusal(order.workload.kind, template) {
-        return Decision::Refused(refusal);
+pub fn decide(
+    order: &PersistRequest,
+    template: &TemplateResources,
+    new_pod: Option<&TemplateResources>,
+    installed: &[InstalledPolicy],
+) -> PersistDecision {
+    if let Some(refusal) = unsupported_reason(order.workload.kind, template) {
+        return PersistDecision::Refused(refusal);
     }
     // Ignore policies of an earlier workload with the same name.
-    let before = |form: Form| {
+    let before = |form: PolicyType| {
         let same = installed.iter().find(|policy| policy.form == form && policy.uid == order.uid);
         same.and_then(|policy| policy.blocks.as_ref())
     };
-    let missing = || Decision::Refused("a container in the recommendation is not in the template".to_owned());
-    let Some(blocks) =
-        Blocks::new(template, &with_proven(&order.target, &order.proven, template), before(Form::Template))
-    else {
+    let missing = || PersistDecision::Refused("a container in the recommendation is not in the template".to_owned());
+    let Some(blocks) = PolicyBlocks::new(
+        template,
+        &with_validated(&order.target, &order.validated, template),
+        before(PolicyType::Template),
+    ) else {
         return missing();
     };
     if blocks.want.is_empty() {
-        return Decision::Carried;
+        return PersistDecision::InTemplate;
     }
-    let mut drafts = vec![Draft::new(Form::Template, order, &blocks)];
+    let mut drafts = vec![PolicyManifest::new(PolicyType::Template, order, &blocks)];
     if order.warn {
-        drafts.push(Draft::new(Form::Warning, order, &blocks));
+        drafts.push(PolicyManifest::new(PolicyType::Warning, order, &blocks));
     }
     if let Some(pod) = new_pod.filter(|_| order.mode == Persist::Pods) {
-        let Some(blocks) = Blocks::new(pod, &with_proven(&order.target, &order.proven, pod), before(Form::Pods)) else {
+        let Some(blocks) =
+            PolicyBlocks::new(pod, &with_validated(&order.target, &order.validated, pod), before(PolicyType::Pods))
+        else {
             return missing();
         };
         if !blocks.want.is_empty() {
-            drafts.push(Draft::new(Form::Pods, order, &blocks));
+            drafts.push(PolicyManifest::new(PolicyType::Pods, order, &blocks));
         }
     }
-    Decision::Write { drafts }
+    PersistDecision::Write { drafts }
 }
 
 /// The policy that holds an earlier revision in the template after a pending one is withdrawn. `None` if the template
 /// has no persisted revision.
-pub fn keeping(waiting: &Installed, template: &Template) -> Option<Draft> {
-    let blocks = waiting.blocks.as_ref()?.keeping(template)?;
-    let order = Order {
+pub fn holding_policy(waiting: &InstalledPolicy, template: &TemplateResources) -> Option<PolicyManifest> {
+    let blocks = waiting.blocks.as_ref()?.holding_current(template)?;
+    let order = PersistRequest {
         workload: waiting.workload.clone(),
         uid: waiting.uid.clone(),
         revision: template.revision.clone()?,
@@ -103,17 +112,17 @@ pub fn keeping(waiting: &Installed, template: &Template) -> Option<Draft> {
         warn: false,
         by: waiting.by.clone(),
         target: ContainerResources::new(),
-        proven: ContainerResources::new(),
+        validated: ContainerResources::new(),
         owners: BTreeSet::new(),
     };
-    Some(Draft::new(Form::Template, &order, &blocks))
+    Some(PolicyManifest::new(PolicyType::Template, &order, &blocks))
 }
 
 /// The recommendation, plus the baseline values of its containers on which all validated pods agree.
-pub fn proven(target: &ContainerResources, baselines: &[ContainerResources]) -> ContainerResources {
+pub fn validated_values(target: &ContainerResources, baselines: &[ContainerResources]) -> ContainerResources {
     let mut out = target.clone();
     for (name, values) in &mut out {
-        for key in Key::ALL {
+        for key in ResourceKey::ALL {
             let mut had = baselines.iter().map(|baseline| baseline.get(name).and_then(|block| block.get(key)));
             let first = had.next().flatten();
             if values.get(key).is_none() && had.all(|other| other == first) {
@@ -131,10 +140,10 @@ pub fn with_earlier(
     baselines: &[ContainerResources],
     earlier: &[(u32, ContainerResources)],
 ) -> ContainerResources {
-    let mut out = proven(target, baselines);
+    let mut out = validated_values(target, baselines);
     for (name, values) in &mut out {
         let of = |of: &ContainerResources, key| of.get(name).and_then(|block| block.get(key));
-        for key in Key::ALL {
+        for key in ResourceKey::ALL {
             let value = values.get(key);
             let is_ours = of(target, key).is_some() || earlier.iter().any(|(_, left)| of(left, key) == value);
             values.set(key, value.filter(|_| is_ours));
@@ -144,15 +153,15 @@ pub fn with_earlier(
 }
 
 /// The recommendation, plus the validated values of the other keys that the template sets.
-pub fn with_proven(
+pub fn with_validated(
     target: &ContainerResources,
     proven: &ContainerResources,
-    template: &Template,
+    template: &TemplateResources,
 ) -> ContainerResources {
     let mut out = target.clone();
     for (name, values) in &mut out {
         let (Some(proven), Some(now)) = (proven.get(name), template.get(name)) else { continue };
-        for key in Key::ALL {
+        for key in ResourceKey::ALL {
             if values.get(key).is_none() && now.value(key).is_some() {
                 values.set(key, proven.get(key));
             }
@@ -161,7 +170,7 @@ pub fn with_proven(
     out
 }
 
-impl Order {
+impl PersistRequest {
     /// The request for a run's values and persist mode. `before` holds the pods' baselines. The caller fills in
     /// `owners`.
     pub fn of(workload: &WorkloadRef, run: &RunStarted, by: &str, before: &[ContainerResources]) -> Self {
@@ -173,7 +182,7 @@ impl Order {
             warn: run.policy.persist_warn,
             by: by.to_owned(),
             target: run.target.clone(),
-            proven: proven(&run.target, before),
+            validated: validated_values(&run.target, before),
             owners: BTreeSet::new(),
         }
     }

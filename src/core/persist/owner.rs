@@ -4,23 +4,23 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::core::objection::Objection;
-use crate::core::workload::{Rival, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::objection::PreflightError;
+use crate::core::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 
 /// The owner of a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Owner {
+pub struct OperatorOwner {
     /// `apps.kruise.io`.
     pub group: String,
     pub kind: String,
     pub name: String,
     /// `None` if the controller's behavior is unknown.
-    pub writes: Option<Writes>,
+    pub writes: Option<ResourceSource>,
 }
 
 /// The field from which an operator sets pod resources.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Writes {
+pub struct ResourceSource {
     /// The operator's project name.
     pub by: String,
     /// The field to change.
@@ -30,7 +30,7 @@ pub struct Writes {
 }
 
 /// Kinds whose controller sets pod resources.
-struct Known {
+struct KnownOperator {
     by: &'static str,
     group: &'static str,
     kinds: &'static [&'static str],
@@ -43,7 +43,7 @@ const KNATIVE: &str = "serving.knative.dev";
 const STRIMZI: &str = "kafka.strimzi.io";
 const TEMPLATE: &str = "spec.template.spec.containers[].resources";
 
-const KNOWN: [Known; 13] = [
+const KNOWN_OPERATORS: [KnownOperator; 13] = [
     known("OpenKruise", "apps.kruise.io", &["CloneSet", "StatefulSet", "DaemonSet", "BroadcastJob"], TEMPLATE, ""),
     known("OpenKruise", "apps.kruise.io", &["UnitedDeployment"], "the containers' resources in spec.template", ""),
     known(
@@ -84,7 +84,7 @@ const KNOWN: [Known; 13] = [
 ];
 
 /// Strimzi's auxiliary Deployments, by name suffix.
-const BESIDE_KAFKA: [(&str, &str); 3] = [
+const KAFKA_COMPONENTS: [(&str, &str); 3] = [
     ("-entity-operator", "spec.entityOperator.topicOperator.resources and userOperator.resources"),
     ("-kafka-exporter", "spec.kafkaExporter.resources"),
     ("-cruise-control", "spec.cruiseControl.resources"),
@@ -96,11 +96,11 @@ const fn known(
     kinds: &'static [&'static str],
     field: &'static str,
     of: &'static str,
-) -> Known {
-    Known { by, group, kinds, field, of }
+) -> KnownOperator {
+    KnownOperator { by, group, kinds, field, of }
 }
 
-impl Owner {
+impl OperatorOwner {
     /// Reads the owner from a workload's `metadata`. Built-in controllers are ignored: a ReplicaSet's Deployment is
     /// handled separately, and a `CronJob` never changes an existing Job.
     pub fn of(meta: &Value) -> Option<Self> {
@@ -116,27 +116,27 @@ impl Owner {
     }
 
     /// Why the workload's pods must not be resized, as a predicate that follows the workload's name.
-    pub fn belongs(&self) -> Option<String> {
-        let Writes { by, field, of } = self.writes.as_ref()?;
+    pub fn managed_reason(&self) -> Option<String> {
+        let ResourceSource { by, field, of } = self.writes.as_ref()?;
         let (kind, name) = (&self.kind, &self.name);
         Some(format!(
             "belongs to {kind} {name}, from which {by} writes the resources of its pods: change {field} of {of}"
         ))
     }
 
-    pub fn objection(&self, workload: &WorkloadRef) -> Option<Objection> {
-        self.belongs().map(|belongs| Objection::new(format!("{workload} {belongs}")))
+    pub fn objection(&self, workload: &WorkloadRef) -> Option<PreflightError> {
+        self.managed_reason().map(|belongs| PreflightError::new(format!("{workload} {belongs}")))
     }
 }
 
-fn writes(group: &str, kind: &str, name: &str, child: &Value) -> Option<Writes> {
-    let known = KNOWN.iter().find(|known| known.group == group && known.kinds.contains(&kind))?;
+fn writes(group: &str, kind: &str, name: &str, child: &Value) -> Option<ResourceSource> {
+    let known = KNOWN_OPERATORS.iter().find(|known| known.group == group && known.kinds.contains(&kind))?;
     let label = |key: &str| child["labels"][format!("{KNATIVE}/{key}")].as_str().map(str::to_owned);
     let service = (group == KNATIVE).then(|| label("service").map(|name| format!("Service {name}"))).flatten();
     let own = if known.of.is_empty() { format!("{kind} {name}") } else { known.of.to_owned() };
     let child = child["name"].as_str().unwrap_or_default();
-    let beside = BESIDE_KAFKA.iter().find(|(end, _)| group == STRIMZI && kind == "Kafka" && child.ends_with(end));
-    Some(Writes {
+    let beside = KAFKA_COMPONENTS.iter().find(|(end, _)| group == STRIMZI && kind == "Kafka" && child.ends_with(end));
+    Some(ResourceSource {
         by: known.by.to_owned(),
         field: beside.map_or(known.field, |(_, field)| field).to_owned(),
         of: service.unwrap_or(own),
@@ -144,46 +144,46 @@ fn writes(group: &str, kind: &str, name: &str, child: &Value) -> Option<Writes> 
 }
 
 /// The error for a command-line resource type whose pods an operator manages, naming the field to change instead.
-pub fn written_type(typed: &str, name: &str) -> Option<Objection> {
+pub fn managed_type_error(typed: &str, name: &str) -> Option<PreflightError> {
     let lower = typed.to_ascii_lowercase();
     let lower = if lower == "ksvc" { format!("service.{KNATIVE}") } else { lower };
     let (word, group) = lower.split_once('.').unwrap_or((&lower, ""));
-    let is_meant = |known: &Known, kind: &str| {
+    let is_meant = |known: &KnownOperator, kind: &str| {
         let kind = kind.to_ascii_lowercase();
         let is_named = word == kind || word == format!("{kind}s") || word == format!("{kind}es");
         // A bare `service` is the core Service.
         is_named && if group.is_empty() { kind != "service" } else { group.ends_with(known.group) }
     };
-    let (known, kind) = KNOWN
+    let (known, kind) = KNOWN_OPERATORS
         .iter()
         .find_map(|known| known.kinds.iter().find(|kind| is_meant(known, kind)).map(|kind| (known, kind)))?;
     let of = if known.of.is_empty() { "it" } else { known.of };
-    let sentence = format!(
+    let message = format!(
         "{kind} {name:?} cannot be resized in place: {} writes the resources of its pods; change {} of {of}",
         known.by, known.field
     );
-    Some(Objection::new(sentence))
+    Some(PreflightError::new(message))
 }
 
 /// The workload's owner, if any.
-pub fn found(workload: &WorkloadView) -> Option<&Owner> {
-    workload.rivals.iter().find_map(|rival| match rival {
-        Rival::Owner(owner) => Some(owner),
-        Rival::Hpa { .. } | Rival::Vpa { .. } => None,
+pub fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> {
+    workload.conflicting_controllers.iter().find_map(|rival| match rival {
+        ConflictingController::Owner(owner) => Some(owner),
+        ConflictingController::Hpa { .. } | ConflictingController::Vpa { .. } => None,
     })
 }
 
 /// The preflight error for a workload whose resources an operator manages.
-pub fn objection(workload: &WorkloadView) -> Option<Objection> {
-    found(workload)?.objection(&workload.reference)
+pub fn objection(workload: &WorkloadView) -> Option<PreflightError> {
+    operator_owner(workload)?.objection(&workload.reference)
 }
 
 /// The warning that an unknown owner may overwrite the template.
-pub fn note(workload: &WorkloadView) -> Option<String> {
+pub fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
     // A Job's template is immutable.
-    let owner = found(workload).filter(|owner| owner.writes.is_none() && reference.kind != WorkloadKind::Job);
-    let Owner { group, kind, name, .. } = owner?;
+    let owner = operator_owner(workload).filter(|owner| owner.writes.is_none() && reference.kind != WorkloadKind::Job);
+    let OperatorOwner { group, kind, name, .. } = owner?;
     Some(format!("{reference} belongs to {kind} {name} ({group}), whose controller may overwrite its template"))
 }
 

@@ -6,11 +6,11 @@ use serde_json::json;
 use super::*;
 use crate::core::testing;
 
-fn owned(name: &str, references: &[(&str, &str, &str, bool)]) -> Option<Owner> {
+fn owned(name: &str, references: &[(&str, &str, &str, bool)]) -> Option<OperatorOwner> {
     let reference = |(version, kind, name, controller): &(&str, &str, &str, bool)| json!({"apiVersion": version, "kind": kind, "name": name, "uid": "u", "controller": controller});
     let references = references.iter().map(reference).collect::<Vec<_>>();
     let labels = json!({"serving.knative.dev/service": "hello"});
-    Owner::of(&json!({"name": name, "labels": labels, "ownerReferences": references}))
+    OperatorOwner::of(&json!({"name": name, "labels": labels, "ownerReferences": references}))
 }
 
 #[rstest]
@@ -39,7 +39,7 @@ fn owned(name: &str, references: &[(&str, &str, &str, bool)]) -> Option<Owner> {
 )]
 fn the_field_to_change_is_named(#[case] version: &str, #[case] kind: &str, #[case] want: &str) {
     let owner = owned("shop-kafka-exporter", &[(version, kind, "x", true)]).unwrap();
-    assert_eq!(owner.belongs().unwrap(), want);
+    assert_eq!(owner.managed_reason().unwrap(), want);
 }
 
 /// Strimzi does not set `controller: true`. Built-in owners are handled elsewhere.
@@ -60,12 +60,15 @@ fn the_owner_is_chosen_from_owner_references(
 #[test]
 fn an_unknown_owner_gets_a_warning() {
     let mut workload = testing::workload("");
-    workload.rivals = owned("api", &[("example.com/v1", "Widget", "w", true)]).map(Rival::Owner).into_iter().collect();
+    workload.conflicting_controllers = owned("api", &[("example.com/v1", "Widget", "w", true)])
+        .map(ConflictingController::Owner)
+        .into_iter()
+        .collect();
     let want = "deployment/api belongs to Widget w (example.com), whose controller may overwrite its template";
-    assert_eq!(note(&workload).as_deref(), Some(want));
+    assert_eq!(unknown_owner_warning(&workload).as_deref(), Some(want));
     assert_eq!(objection(&workload), None);
     workload.reference.kind = WorkloadKind::Job;
-    assert_eq!(note(&workload), None);
+    assert_eq!(unknown_owner_warning(&workload), None);
 }
 
 #[rstest]
@@ -83,9 +86,9 @@ fn an_unknown_owner_gets_a_warning() {
 #[case("clusters.cluster.x-k8s.io", None)]
 #[case("cronjob", None)]
 fn operator_managed_types_are_rejected_on_the_command_line(#[case] typed: &str, #[case] want: Option<&str>) {
-    let told = written_type(typed, "x").map(|objection| objection.to_string());
+    let reported = managed_type_error(typed, "x").map(|error| error.to_string());
     match want {
-        Some(want) => assert!(told.as_ref().is_some_and(|told| told.contains(want)), "{told:?}"),
-        None => assert_eq!(told, None),
+        Some(want) => assert!(reported.as_ref().is_some_and(|reported| reported.contains(want)), "{reported:?}"),
+        None => assert_eq!(reported, None),
     }
 }

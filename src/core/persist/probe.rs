@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::block::Block;
-use super::template::Template;
+use super::block::ResourceBlock;
+use super::template::TemplateResources;
 
 /// A JSON patch for a dry run.
 #[derive(Clone, PartialEq, Debug)]
@@ -14,7 +14,7 @@ pub struct Probe(pub Value);
 
 impl Probe {
     /// Writes `base` into the template and adds an annotation, so that the policy matches.
-    pub fn new(template: &Template, base: &BTreeMap<String, Block>) -> Self {
+    pub fn new(template: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> Self {
         let mut patch = Vec::new();
         let path = "/spec/template/metadata/annotations";
         if template.annotated {
@@ -35,11 +35,11 @@ impl Probe {
 }
 
 /// Whether this revision's policy mutated the probe.
-pub fn shows_want(answer: &Template, want: &BTreeMap<String, Block>, revision: &str) -> bool {
-    answer.revision.as_deref() == Some(revision) && answer.carries(want)
+pub fn shows_want(answer: &TemplateResources, want: &BTreeMap<String, ResourceBlock>, revision: &str) -> bool {
+    answer.revision.as_deref() == Some(revision) && answer.has_blocks(want)
 }
 
 /// Whether no kapr policy mutated the probe. Containers no longer in the template are ignored.
-pub fn shows_base(answer: &Template, base: &BTreeMap<String, Block>) -> bool {
+pub fn shows_base(answer: &TemplateResources, base: &BTreeMap<String, ResourceBlock>) -> bool {
     base.iter().all(|(name, block)| answer.get(name).is_none_or(|now| now == block))
 }

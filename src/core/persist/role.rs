@@ -1,11 +1,11 @@
 //! The current effect of an installed policy: pending, holding values, or inert.
 
-use super::draft::{Form, Installed};
-use super::template::Template;
+use super::draft::{InstalledPolicy, PolicyType};
+use super::template::TemplateResources;
 
 /// A policy's role, derived from the current state of its workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub enum PolicyRole {
     /// The workload was deleted or recreated.
     Orphaned,
     /// The policy has no binding.
@@ -34,13 +34,13 @@ pub enum Role {
     Pointless,
 }
 
-impl Role {
+impl PolicyRole {
     /// The roles of one workload's policies, in the same order.
-    pub fn of_all(policies: &[Installed], template: Option<&Template>) -> Vec<Self> {
-        let role = |policy: &Installed| match policy.form {
-            Form::Template | Form::Pods => Self::of(policy, template),
+    pub fn of_all(policies: &[InstalledPolicy], template: Option<&TemplateResources>) -> Vec<Self> {
+        let role = |policy: &InstalledPolicy| match policy.form {
+            PolicyType::Template | PolicyType::Pods => Self::of(policy, template),
             // A warning policy follows the template policy.
-            Form::Warning => match policies.iter().find(|other| other.form == Form::Template) {
+            PolicyType::Warning => match policies.iter().find(|other| other.form == PolicyType::Template) {
                 Some(other) if !Self::of(other, template).is_inert() => Self::Warning,
                 _ => Self::Pointless,
             },
@@ -49,32 +49,33 @@ impl Role {
     }
 
     /// `template` belongs to the workload that currently has this name, if any.
-    pub fn of(policy: &Installed, template: Option<&Template>) -> Self {
+    pub fn of(policy: &InstalledPolicy, template: Option<&TemplateResources>) -> Self {
         let Some(template) = template.filter(|template| template.uid == policy.uid) else { return Self::Orphaned };
         if !policy.bound {
             return Self::Unbound;
         }
         // Pod admission cannot see the workload's annotations.
-        if template.opted_out && policy.form != Form::Pods {
+        if template.opted_out && policy.form != PolicyType::Pods {
             return Self::OptedOut;
         }
         let marked = template.revision.as_deref() == Some(policy.revision.as_str());
-        if policy.form == Form::Pods && marked {
+        if policy.form == PolicyType::Pods && marked {
             return Self::Served;
         }
         let Some(blocks) = &policy.blocks else { return Self::Unreadable };
-        if policy.form == Form::Pods {
+        if policy.form == PolicyType::Pods {
             return Self::Serving;
         }
-        if template.carries(&blocks.want) {
+        if template.has_blocks(&blocks.want) {
             return match template.manifest_has(&blocks.want) {
                 Some(true) => Self::Needless,
                 Some(false) => Self::Keeping,
                 None => Self::PerhapsKeeping,
             };
         }
-        let replaces =
-            |(name, from): (&String, &Vec<super::Block>)| template.get(name).is_some_and(|now| from.contains(now));
+        let replaces = |(name, from): (&String, &Vec<super::ResourceBlock>)| {
+            template.get(name).is_some_and(|now| from.contains(now))
+        };
         if blocks.from.iter().any(replaces) { Self::Waiting } else { Self::Yielding }
     }
 
@@ -94,7 +95,7 @@ impl Role {
     }
 
     /// The machine-readable name.
-    pub const fn word(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Orphaned => "Orphaned",
             Self::Unbound => "Unbound",
@@ -113,7 +114,7 @@ impl Role {
     }
 
     /// The policy's effect, as a predicate that follows its name.
-    pub const fn sentence(self) -> &'static str {
+    pub const fn description(self) -> &'static str {
         match self {
             Self::Orphaned => "does nothing: its workload no longer exists",
             Self::Unbound => "does nothing: it has no binding",
@@ -138,12 +139,12 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::core::persist::{Decision, Order, Persist, decide};
+    use crate::core::persist::{Persist, PersistDecision, PersistRequest, decide};
     use crate::core::testing::containers;
     use crate::core::workload::{WorkloadKind, WorkloadRef};
 
-    fn order() -> Order {
-        Order {
+    fn order() -> PersistRequest {
+        PersistRequest {
             workload: WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() },
             uid: "u".into(),
             revision: "a".repeat(10),
@@ -151,19 +152,19 @@ mod tests {
             warn: true,
             by: "ana\"@laptop".into(),
             target: containers(&[("app", "requests.cpu=250m")]),
-            proven: containers(&[("app", "requests.cpu=250m")]),
+            validated: containers(&[("app", "requests.cpu=250m")]),
             owners: ["rs-1".to_owned()].into(),
         }
     }
 
-    fn template(cpu: &str, manifest: Option<&str>, revision: Option<&str>) -> Template {
+    fn template(cpu: &str, manifest: Option<&str>, revision: Option<&str>) -> TemplateResources {
         let spec = |cpu: &str| json!({"containers": [{"name": "app", "resources": {"requests": {"cpu": cpu}}}]});
         let notes = manifest.map_or(json!({}), |cpu| {
             let manifest = json!({"spec": {"template": {"spec": spec(cpu)}}}).to_string();
             json!({"kubectl.kubernetes.io/last-applied-configuration": manifest})
         });
         let meta = revision.map_or(json!({}), |revision| json!({"annotations": {"kapr.dev/revision": revision}}));
-        Template::of(&json!({
+        TemplateResources::of(&json!({
             "metadata": {"uid": "u", "annotations": notes},
             "spec": {"template": {"metadata": meta, "spec": spec(cpu)}},
         }))
@@ -171,12 +172,14 @@ mod tests {
     }
 
     /// The request's policies as read back from a cluster.
-    fn installed() -> Vec<Installed> {
+    fn installed() -> Vec<InstalledPolicy> {
         let base = template("100m", None, None);
-        let Decision::Write { drafts } = decide(&order(), &base, Some(&base), &[]) else { panic!("nothing to write") };
-        let read = |draft: &super::super::Draft| {
+        let PersistDecision::Write { drafts } = decide(&order(), &base, Some(&base), &[]) else {
+            panic!("nothing to write")
+        };
+        let read = |draft: &super::super::PolicyManifest| {
             let policy = serde_saphyr::from_str::<Value>(draft.text.split("\n---\n").next().unwrap()).unwrap();
-            Installed::of(&policy, true).unwrap()
+            InstalledPolicy::of(&policy, true).unwrap()
         };
         drafts.iter().map(read).collect()
     }
@@ -184,7 +187,7 @@ mod tests {
     #[test]
     fn rendered_policies_parse_back() {
         let forms = installed().iter().map(|policy| policy.form).collect::<Vec<_>>();
-        assert_eq!(forms, [Form::Template, Form::Warning, Form::Pods]);
+        assert_eq!(forms, [PolicyType::Template, PolicyType::Warning, PolicyType::Pods]);
         let policy = &installed()[0];
         assert_eq!((policy.by.as_str(), policy.revision.as_str()), ("ana\"@laptop", "aaaaaaaaaa"));
         assert_eq!(policy.workload, order().workload);
@@ -193,37 +196,40 @@ mod tests {
     }
 
     #[rstest]
-    #[case::before_the_change("100m", Some("100m"), None, Role::Waiting)]
-    #[case::carried("250m", Some("100m"), Some("aaaaaaaaaa"), Role::Keeping)]
-    #[case::in_the_manifest("250m", Some("0.25"), Some("aaaaaaaaaa"), Role::Needless)]
-    #[case::never_applied("250m", None, Some("aaaaaaaaaa"), Role::PerhapsKeeping)]
-    #[case::own_values("300m", Some("300m"), None, Role::Yielding)]
+    #[case::before_the_change("100m", Some("100m"), None, PolicyRole::Waiting)]
+    #[case::carried("250m", Some("100m"), Some("aaaaaaaaaa"), PolicyRole::Keeping)]
+    #[case::in_the_manifest("250m", Some("0.25"), Some("aaaaaaaaaa"), PolicyRole::Needless)]
+    #[case::never_applied("250m", None, Some("aaaaaaaaaa"), PolicyRole::PerhapsKeeping)]
+    #[case::own_values("300m", Some("300m"), None, PolicyRole::Yielding)]
     fn the_template_policy_role_follows_the_workload(
         #[case] cpu: &str,
         #[case] manifest: Option<&str>,
         #[case] revision: Option<&str>,
-        #[case] want: Role,
+        #[case] want: PolicyRole,
     ) {
-        assert_eq!(Role::of(&installed()[0], Some(&template(cpu, manifest, revision))), want);
+        assert_eq!(PolicyRole::of(&installed()[0], Some(&template(cpu, manifest, revision))), want);
     }
 
     #[test]
     fn a_policy_without_its_workload_is_inert() {
         let mut policy = installed().remove(0);
-        assert_eq!(Role::of(&policy, None), Role::Orphaned);
-        let other = Template { uid: "another".into(), ..template("100m", None, None) };
-        assert!(Role::of(&policy, Some(&other)).is_inert());
+        assert_eq!(PolicyRole::of(&policy, None), PolicyRole::Orphaned);
+        let other = TemplateResources { uid: "another".into(), ..template("100m", None, None) };
+        assert!(PolicyRole::of(&policy, Some(&other)).is_inert());
         policy.bound = false;
-        assert_eq!(Role::of(&policy, Some(&template("100m", None, None))), Role::Unbound);
+        assert_eq!(PolicyRole::of(&policy, Some(&template("100m", None, None))), PolicyRole::Unbound);
     }
 
     #[test]
     fn the_pod_policy_ends_when_the_template_is_updated() {
         let pods = &installed()[2];
-        assert_eq!(Role::of(pods, Some(&template("100m", None, None))), Role::Serving);
-        assert_eq!(Role::of(pods, Some(&template("250m", None, Some("aaaaaaaaaa")))), Role::Served);
-        let all = |template: Option<&Template>| Role::of_all(&installed(), template);
-        assert_eq!(all(Some(&template("100m", None, None))), [Role::Waiting, Role::Warning, Role::Serving]);
-        assert_eq!(all(None), [Role::Orphaned, Role::Pointless, Role::Orphaned]);
+        assert_eq!(PolicyRole::of(pods, Some(&template("100m", None, None))), PolicyRole::Serving);
+        assert_eq!(PolicyRole::of(pods, Some(&template("250m", None, Some("aaaaaaaaaa")))), PolicyRole::Served);
+        let all = |template: Option<&TemplateResources>| PolicyRole::of_all(&installed(), template);
+        assert_eq!(
+            all(Some(&template("100m", None, None))),
+            [PolicyRole::Waiting, PolicyRole::Warning, PolicyRole::Serving]
+        );
+        assert_eq!(all(None), [PolicyRole::Orphaned, PolicyRole::Pointless, PolicyRole::Orphaned]);
     }
 }

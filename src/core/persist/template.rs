@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::block::Block;
-use super::{Delivery, OPT_OUT, Owner, REVISION};
-use crate::core::resources::{ContainerResources, Key};
+use super::block::ResourceBlock;
+use super::{ManagedBy, OPT_OUT, OperatorOwner, REVISION};
+use crate::core::resources::{ContainerResources, ResourceKey};
 
 /// The annotation in which `kubectl apply` stores the manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -19,12 +19,12 @@ pub struct ContainerBlock {
     pub init: bool,
     /// The index in that list.
     pub position: usize,
-    pub block: Block,
+    pub block: ResourceBlock,
 }
 
 /// A live pod template, or one from a dry-run response.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Template {
+pub struct TemplateResources {
     /// The workload's UID.
     pub uid: String,
     pub containers: Vec<ContainerBlock>,
@@ -34,14 +34,14 @@ pub struct Template {
     pub annotated: bool,
     pub opted_out: bool,
     /// The blocks of the last applied manifest; `None` if `kubectl apply` was never used.
-    pub manifest: Option<BTreeMap<String, Block>>,
+    pub manifest: Option<BTreeMap<String, ResourceBlock>>,
     /// The tool that manages the manifest.
-    pub delivery: Option<Delivery>,
+    pub managed_by: Option<ManagedBy>,
     /// The operator resource that owns the workload.
-    pub owner: Option<Owner>,
+    pub owner: Option<OperatorOwner>,
 }
 
-impl Template {
+impl TemplateResources {
     /// Parses an `apps/v1` workload object.
     pub fn of(workload: &Value) -> Option<Self> {
         let meta = &workload["metadata"];
@@ -59,12 +59,12 @@ impl Template {
             annotated: template["metadata"]["annotations"].is_object(),
             opted_out: note(meta, OPT_OUT).as_deref() == Some("off"),
             manifest: manifest.as_ref().and_then(blocks),
-            delivery: Delivery::of(meta),
-            owner: Owner::of(meta),
+            managed_by: ManagedBy::of(meta),
+            owner: OperatorOwner::of(meta),
         })
     }
 
-    pub fn get(&self, name: &str) -> Option<&Block> {
+    pub fn get(&self, name: &str) -> Option<&ResourceBlock> {
         self.containers.iter().find(|one| one.name == name).map(|one| &one.block)
     }
 
@@ -74,14 +74,16 @@ impl Template {
     }
 
     /// Whether every container has exactly these blocks.
-    pub fn carries(&self, blocks: &BTreeMap<String, Block>) -> bool {
+    pub fn has_blocks(&self, blocks: &BTreeMap<String, ResourceBlock>) -> bool {
         blocks.iter().all(|(name, block)| self.get(name) == Some(block))
     }
 
     /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed.
-    pub fn manifest_has(&self, blocks: &BTreeMap<String, Block>) -> Option<bool> {
+    pub fn manifest_has(&self, blocks: &BTreeMap<String, ResourceBlock>) -> Option<bool> {
         let manifest = self.manifest.as_ref()?;
-        let same = |block: &Block, own: &Block| Key::ALL.into_iter().all(|key| block.value(key) == own.value(key));
+        let same = |block: &ResourceBlock, own: &ResourceBlock| {
+            ResourceKey::ALL.into_iter().all(|key| block.value(key) == own.value(key))
+        };
         Some(blocks.iter().all(|(name, block)| manifest.get(name).is_some_and(|own| same(block, own))))
     }
 

@@ -2,62 +2,62 @@
 
 use std::time::Duration;
 
-use super::effect::Effect;
-use super::pods::{Live, PodRow, Pods, listed, without};
+use super::effect::RunEffect;
+use super::pods::{LiveWorkload, PodRow, ReportPods, count_off_target, pod_rows};
 use crate::core::admission::can_roll_back;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling};
-use crate::core::analysis::look::{Look, Outcome};
+use crate::core::analysis::look::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::{self, UnhealthyPod};
-use crate::core::history::{Chapter, chapters};
-use crate::core::journal::{Fate, Record, Run, StepRecord};
-use crate::core::resources::{self, ContainerResources, Key};
-use crate::core::rollout::outcome::Ending;
-use crate::core::status::{Operator, command, next_verbs};
+use crate::core::history::{HistoryEntry, history_entries};
+use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
+use crate::core::resources::{self, ContainerResources, ResourceKey};
+use crate::core::rollout::outcome::RunOutcome;
+use crate::core::status::{LeaseHolder, command, next_verbs};
 use crate::core::workload::WorkloadRef;
 
 /// The inputs for one workload's report.
 #[derive(Clone, Copy, Debug)]
-pub struct Source<'a> {
+pub struct ReportInputs<'a> {
     pub workload: &'a WorkloadRef,
     pub record: &'a Record,
-    pub operator: &'a Operator,
-    pub live: &'a Live,
+    pub operator: &'a LeaseHolder,
+    pub live: &'a LiveWorkload,
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Account {
+pub struct RunReport {
     pub workload: WorkloadRef,
-    pub chapter: Chapter,
-    pub standing: Standing,
+    pub chapter: HistoryEntry,
+    pub status: ReportStatus,
     pub checks: Checks,
     /// Pods that have crashed at the run's values since it was validated.
     pub unhealthy: Vec<UnhealthyPod>,
-    pub effect: Effect,
-    pub wanted: Vec<Wanted>,
-    pub signals: Vec<Signal>,
-    pub pods: Pods,
-    pub gaps: Vec<Gap>,
-    pub lasting: Lasting,
-    pub undo: Undo,
+    pub effect: RunEffect,
+    pub targets: Vec<TargetValue>,
+    pub signals: Vec<EvaluatorMeasurements>,
+    pub pods: ReportPods,
+    pub gaps: Vec<ObservationGap>,
+    pub new_pods: NewPodValues,
+    pub undo: RollbackOption,
     /// When the run ended, or last made progress.
     pub until: jiff::Timestamp,
     /// The command that resumes an interrupted run.
     pub resume: Option<String>,
     /// The other recorded runs, newest first.
-    pub others: Vec<(Chapter, Effect)>,
+    pub other_runs: Vec<(HistoryEntry, RunEffect)>,
 }
 
 /// A run's state, simplified for report readers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Standing {
+pub enum ReportStatus {
     /// Some pods could not be restored and need manual action.
-    NeedsHelp,
+    RollbackIncomplete,
     /// Unfinished, with no process running it.
-    Halted,
-    UnderWay,
-    Undone,
+    Stopped,
+    InProgress,
+    RolledBack,
     /// Stopped permanently; pods keep their current values.
     Aborted,
     Superseded,
@@ -66,9 +66,9 @@ pub enum Standing {
 
 /// One target value of the run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Wanted {
+pub struct TargetValue {
     pub container: String,
-    pub key: Key,
+    pub key: ResourceKey,
     /// Millicores or bytes.
     pub value: u64,
     /// Previous values with their pod counts, most frequent first.
@@ -77,39 +77,39 @@ pub struct Wanted {
 
 /// One evaluator's measurements over the run, each with its step.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Signal {
+pub struct EvaluatorMeasurements {
     pub evaluator: String,
-    pub looks: Vec<(usize, Look)>,
+    pub measurements: Vec<(usize, Measurement)>,
 }
 
 /// Something that was not observed, or is no longer known.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Gap {
+pub enum ObservationGap {
     /// No analysis was configured.
     NothingMeasured,
     /// Steps that passed without a measurement although analysis was configured.
     StepsNotMeasured(usize),
     /// Some of the evaluator's measurements were inconclusive or errors.
-    CouldNotTell {
+    Inconclusive {
         evaluator: String,
-        looks: usize,
+        count: usize,
         of: usize,
     },
     /// Some measurements had no control group.
     NoControl {
         evaluator: String,
-        looks: usize,
+        count: usize,
         of: usize,
     },
     /// Pods that were skipped, evicted or changed externally.
-    LeftAlone(Vec<Box<str>>),
+    Excluded(Vec<Box<str>>),
     /// Current pods that do not have the values.
     WithoutValues {
         pods: usize,
         of: usize,
     },
     PodsNotRead(String),
-    PodsNotKept,
+    PodsNotRecorded,
     WorkloadGone,
     /// Nothing is measured after a run ends.
     AfterTheEnd,
@@ -117,22 +117,22 @@ pub enum Gap {
 
 /// Whether new pods also get the values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Lasting {
+pub enum NewPodValues {
     /// Not applicable: the run did not succeed, the workload is gone, or there is a later run.
-    NotAsked,
+    NotApplicable,
     NotKnown,
     InTemplate,
     /// An admission policy writes them at the next template update.
     WithNextDeploy,
     /// New pods get the old values; the command persists the new ones.
     OnThesePodsOnly {
-        born_with: ContainerResources,
+        template_values: ContainerResources,
         keep: String,
     },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Undo {
+pub enum RollbackOption {
     Command(String),
     /// Already rolled back.
     Nothing,
@@ -143,46 +143,49 @@ pub enum Undo {
     InTemplate,
 }
 
-impl Account {
+impl RunReport {
     /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
-    pub fn of(source: Source<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
-        let mut all = chapters(source.record, source.operator, now);
-        let number = |chapter: &Chapter| chapter.summary.started.run;
+    pub fn of(source: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
+        let mut all = history_entries(source.record, source.operator, now);
+        let number = |chapter: &HistoryEntry| chapter.summary.started.run;
         let at = run.map_or(all.len().checked_sub(1), |run| all.iter().position(|chapter| number(chapter) == run));
         let Some(at) = at else { return Err(all.iter().map(number).collect()) };
         let chapter = all.remove(at);
         let last = source.record.run.as_ref().filter(|last| last.started.run == number(&chapter));
-        let wanted = wanted(&chapter);
-        let standing = Standing::of(&chapter, source.operator);
+        let targets = target_values(&chapter);
+        let standing = ReportStatus::of(&chapter, source.operator);
         let pods = match last {
-            Some(run) => Pods::Listed(listed(run, &wanted, source.live)),
-            None => Pods::Counted(chapter.pods()),
+            Some(run) => ReportPods::Listed(pod_rows(run, &targets, source.live)),
+            None => ReportPods::Counted(chapter.pods()),
         };
         let signals = signals(&chapter.summary.steps);
         let later = source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number(&chapter));
         let unhealthy = match source.live {
-            Live::Seen { pods, .. } if last.is_some() && standing == Standing::Done => {
+            LiveWorkload::Seen { pods, .. } if last.is_some() && standing == ReportStatus::Done => {
                 recheck::since_validation(source.record, pods.values(), now)
             }
-            Live::Seen { .. } | Live::Gone | Live::Unread(_) => Vec::new(),
+            LiveWorkload::Seen { .. } | LiveWorkload::Gone | LiveWorkload::Unread(_) => Vec::new(),
         };
         Ok(Self {
             checks: Checks::of(&chapter.summary).rechecked(&unhealthy),
             unhealthy,
             workload: source.workload.clone(),
-            effect: Effect::of(&chapter),
-            gaps: gaps(&Scene { chapter: &chapter, standing, wanted: &wanted, signals: &signals, pods: &pods }, source),
-            lasting: last.map_or(Lasting::NotAsked, |run| lasting(run, standing, source)),
+            effect: RunEffect::of(&chapter),
+            gaps: gaps(
+                &GapInputs { chapter: &chapter, standing, wanted: &targets, signals: &signals, pods: &pods },
+                source,
+            ),
+            new_pods: last.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, standing, source)),
             undo: undo(standing, later, source),
             until: chapter
                 .ended
-                .or(last.filter(|_| standing == Standing::Halted).map(|run| run.last_entry_at))
+                .or(last.filter(|_| standing == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
-            resume: (standing == Standing::Halted).then(|| command("resume", source.workload)),
-            others: all.into_iter().rev().map(|one| (one.clone(), Effect::of(&one))).collect(),
+            resume: (standing == ReportStatus::Stopped).then(|| command("resume", source.workload)),
+            other_runs: all.into_iter().rev().map(|one| (one.clone(), RunEffect::of(&one))).collect(),
             chapter,
-            standing,
-            wanted,
+            status: standing,
+            targets,
             signals,
             pods,
         })
@@ -190,32 +193,32 @@ impl Account {
 
     /// The longest measurement window.
     pub fn lookback(&self) -> Option<Duration> {
-        self.signals.iter().flat_map(|signal| &signal.looks).map(|(_, look)| look.lookback).max()
+        self.signals.iter().flat_map(|signal| &signal.measurements).map(|(_, look)| look.lookback).max()
     }
 }
 
-impl Standing {
-    fn of(chapter: &Chapter, operator: &Operator) -> Self {
+impl ReportStatus {
+    fn of(chapter: &HistoryEntry, operator: &LeaseHolder) -> Self {
         if chapter.ended.is_none() {
-            return if operator.may_be_at_work() { Self::UnderWay } else { Self::Halted };
+            return if operator.may_be_alive() { Self::InProgress } else { Self::Stopped };
         }
-        match &chapter.summary.ending {
-            Ending::ValidatedWithoutPersistence | Ending::ValidatedAwaitingPersistence | Ending::Persisted => {
-                Self::Done
-            }
-            Ending::RolledBack { .. } => Self::Undone,
-            Ending::RollbackIncomplete { .. } => Self::NeedsHelp,
-            Ending::Aborted { .. } => Self::Aborted,
-            Ending::Superseded { .. } => Self::Superseded,
+        match &chapter.summary.outcome {
+            RunOutcome::ValidatedWithoutPersistence
+            | RunOutcome::ValidatedAwaitingPersistence
+            | RunOutcome::Persisted => Self::Done,
+            RunOutcome::RolledBack { .. } => Self::RolledBack,
+            RunOutcome::RollbackIncomplete { .. } => Self::RollbackIncomplete,
+            RunOutcome::Aborted { .. } => Self::Aborted,
+            RunOutcome::Superseded { .. } => Self::Superseded,
         }
     }
 }
 
-fn wanted(chapter: &Chapter) -> Vec<Wanted> {
+fn target_values(chapter: &HistoryEntry) -> Vec<TargetValue> {
     let run = &chapter.summary;
-    let one = |container: &String, key: Key, value: u64| {
+    let one = |container: &String, key: ResourceKey, value: u64| {
         let mut before = Vec::<(Option<u64>, usize)>::new();
-        for (block, pods) in &run.before {
+        for (block, pods) in &run.baselines {
             let had = block.get(container).and_then(|block| block.get(key));
             match before.iter_mut().find(|(known, _)| *known == had) {
                 Some((_, all)) => *all = all.saturating_add(*pods),
@@ -223,137 +226,141 @@ fn wanted(chapter: &Chapter) -> Vec<Wanted> {
             }
         }
         before.sort_by_key(|(_, pods)| std::cmp::Reverse(*pods));
-        Wanted { container: container.clone(), key, value, before }
+        TargetValue { container: container.clone(), key, value, before }
     };
     let target = run.started.target.iter();
     target.flat_map(|(name, block)| block.present().map(move |(key, value)| one(name, key, value))).collect()
 }
 
-fn signals(steps: &[StepRecord]) -> Vec<Signal> {
-    let mut signals = Vec::<Signal>::new();
-    for (step, look) in steps.iter().flat_map(|step| step.looks.iter().map(|look| (step.step, look.clone()))) {
+fn signals(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
+    let mut signals = Vec::<EvaluatorMeasurements>::new();
+    for (step, look) in steps.iter().flat_map(|step| step.measurements.iter().map(|look| (step.step, look.clone()))) {
         match signals.iter_mut().find(|signal| signal.evaluator == look.evaluator) {
-            Some(signal) => signal.looks.push((step, look)),
-            None => signals.push(Signal { evaluator: look.evaluator.clone(), looks: vec![(step, look)] }),
+            Some(signal) => signal.measurements.push((step, look)),
+            None => signals
+                .push(EvaluatorMeasurements { evaluator: look.evaluator.clone(), measurements: vec![(step, look)] }),
         }
     }
     signals
 }
 
-struct Scene<'a> {
-    chapter: &'a Chapter,
-    standing: Standing,
-    wanted: &'a [Wanted],
-    signals: &'a [Signal],
-    pods: &'a Pods,
+struct GapInputs<'a> {
+    chapter: &'a HistoryEntry,
+    standing: ReportStatus,
+    wanted: &'a [TargetValue],
+    signals: &'a [EvaluatorMeasurements],
+    pods: &'a ReportPods,
 }
 
-fn gaps(scene: &Scene<'_>, source: Source<'_>) -> Vec<Gap> {
+fn gaps(scene: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap> {
     let run = &scene.chapter.summary;
     let mut gaps = Vec::new();
     if run.started.policy.analysis.evaluators.is_empty() {
-        gaps.push(Gap::NothingMeasured);
+        gaps.push(ObservationGap::NothingMeasured);
     } else {
-        let unseen = run.steps.iter().filter(|step| step.passed.is_some() && step.looks.is_empty()).count();
-        gaps.extend((unseen > 0).then_some(Gap::StepsNotMeasured(unseen)));
+        let unseen = run.steps.iter().filter(|step| step.passed.is_some() && step.measurements.is_empty()).count();
+        gaps.extend((unseen > 0).then_some(ObservationGap::StepsNotMeasured(unseen)));
     }
-    gaps.extend(scene.signals.iter().flat_map(of_signal));
-    if let Pods::Listed(rows) = scene.pods {
-        let left = rows.iter().filter(|row| is_left_alone(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
-        gaps.extend((!left.is_empty()).then_some(Gap::LeftAlone(left)));
+    gaps.extend(scene.signals.iter().flat_map(measurement_gaps));
+    if let ReportPods::Listed(rows) = scene.pods {
+        let left = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
+        gaps.extend((!left.is_empty()).then_some(ObservationGap::Excluded(left)));
         match source.live {
-            Live::Seen { pods, .. } if scene.standing == Standing::Done => {
-                let (of, pods) = without(pods, scene.wanted);
-                gaps.extend((pods > 0).then_some(Gap::WithoutValues { pods, of }));
+            LiveWorkload::Seen { pods, .. } if scene.standing == ReportStatus::Done => {
+                let (of, pods) = count_off_target(pods, scene.wanted);
+                gaps.extend((pods > 0).then_some(ObservationGap::WithoutValues { pods, of }));
             }
-            Live::Seen { .. } => {}
-            Live::Gone => gaps.push(Gap::WorkloadGone),
-            Live::Unread(why) => gaps.push(Gap::PodsNotRead(why.clone())),
+            LiveWorkload::Seen { .. } => {}
+            LiveWorkload::Gone => gaps.push(ObservationGap::WorkloadGone),
+            LiveWorkload::Unread(why) => gaps.push(ObservationGap::PodsNotRead(why.clone())),
         }
     } else {
-        gaps.push(Gap::PodsNotKept);
+        gaps.push(ObservationGap::PodsNotRecorded);
     }
-    gaps.extend(scene.chapter.ended.map(|_| Gap::AfterTheEnd));
+    gaps.extend(scene.chapter.ended.map(|_| ObservationGap::AfterTheEnd));
     gaps
 }
 
-const fn is_left_alone(row: &PodRow) -> bool {
+const fn is_excluded(row: &PodRow) -> bool {
     match row.fate {
-        Fate::Taken { .. } | Fate::Released => false,
-        Fate::Skipped | Fate::Evicted | Fate::Foreign => true,
+        PodDisposition::Selected { .. } | PodDisposition::Superseded => false,
+        PodDisposition::Skipped | PodDisposition::Evicted | PodDisposition::Foreign => true,
     }
 }
 
 /// Evaluators that use a control group.
-const COMPARED: [&str; 2] = [cpu_throttling::NAME, cpu_pressure::NAME];
+const USES_CONTROL_GROUP: [&str; 2] = [cpu_throttling::NAME, cpu_pressure::NAME];
 
-fn of_signal(signal: &Signal) -> Vec<Gap> {
-    let of = signal.looks.len();
-    let count = |is: fn(&Look) -> bool| signal.looks.iter().filter(|(_, look)| is(look)).count();
+fn measurement_gaps(signal: &EvaluatorMeasurements) -> Vec<ObservationGap> {
+    let of = signal.measurements.len();
+    let count = |is: fn(&Measurement) -> bool| signal.measurements.iter().filter(|(_, look)| is(look)).count();
     let mut gaps = Vec::new();
     let evaluator = || signal.evaluator.clone();
     let looks = count(|look| match &look.outcome {
-        Outcome::Judged(Verdict::Inconclusive { .. }) | Outcome::Error { .. } => true,
-        Outcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => false,
+        MeasurementOutcome::Judged(Verdict::Inconclusive { .. }) | MeasurementOutcome::Error { .. } => true,
+        MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => false,
     });
     if looks > 0 {
-        gaps.push(Gap::CouldNotTell { evaluator: evaluator(), looks, of });
+        gaps.push(ObservationGap::Inconclusive { evaluator: evaluator(), count: looks, of });
     }
     let alone = count(|look| look.control.is_empty() && !look.canary.is_empty());
-    if alone > 0 && COMPARED.contains(&signal.evaluator.as_str()) {
-        gaps.push(Gap::NoControl { evaluator: evaluator(), looks: alone, of });
+    if alone > 0 && USES_CONTROL_GROUP.contains(&signal.evaluator.as_str()) {
+        gaps.push(ObservationGap::NoControl { evaluator: evaluator(), count: alone, of });
     }
     gaps
 }
 
-fn lasting(run: &Run, standing: Standing, source: Source<'_>) -> Lasting {
+fn new_pod_values(run: &Run, standing: ReportStatus, source: ReportInputs<'_>) -> NewPodValues {
     match (standing, source.live) {
-        (Standing::Done, Live::Seen { template, delivery, .. }) => {
+        (ReportStatus::Done, LiveWorkload::Seen { template, delivery, .. }) => {
             let waits = source
                 .record
-                .folded
+                .compacted
                 .persistence
                 .as_ref()
-                .is_some_and(|known| known.run == run.started.run && known.is_waiting());
-            let born_with = resources::born_with(&run.started.target, template);
-            if resources::carries(template, &run.started.target) {
-                Lasting::InTemplate
+                .is_some_and(|known| known.run == run.started.run && known.is_pending());
+            let template_values = resources::template_differences(&run.started.target, template);
+            if resources::contains_values(template, &run.started.target) {
+                NewPodValues::InTemplate
             } else if waits {
-                Lasting::WithNextDeploy
+                NewPodValues::WithNextDeploy
             } else {
                 let verb = next_verbs(source.workload, *delivery, run, source.operator).first().copied();
-                Lasting::OnThesePodsOnly { born_with, keep: command(verb.unwrap_or("adopt"), source.workload) }
+                NewPodValues::OnThesePodsOnly {
+                    template_values,
+                    keep: command(verb.unwrap_or("adopt"), source.workload),
+                }
             }
         }
-        (Standing::Done, Live::Unread(_)) => Lasting::NotKnown,
-        (Standing::Done, Live::Gone)
+        (ReportStatus::Done, LiveWorkload::Unread(_)) => NewPodValues::NotKnown,
+        (ReportStatus::Done, LiveWorkload::Gone)
         | (
-            Standing::NeedsHelp
-            | Standing::Halted
-            | Standing::UnderWay
-            | Standing::Undone
-            | Standing::Aborted
-            | Standing::Superseded,
-            Live::Seen { .. } | Live::Gone | Live::Unread(_),
-        ) => Lasting::NotAsked,
+            ReportStatus::RollbackIncomplete
+            | ReportStatus::Stopped
+            | ReportStatus::InProgress
+            | ReportStatus::RolledBack
+            | ReportStatus::Aborted
+            | ReportStatus::Superseded,
+            LiveWorkload::Seen { .. } | LiveWorkload::Gone | LiveWorkload::Unread(_),
+        ) => NewPodValues::NotApplicable,
     }
 }
 
-fn undo(standing: Standing, later: Option<u32>, source: Source<'_>) -> Undo {
+fn undo(standing: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> RollbackOption {
     match (standing, later, source.live) {
-        (_, _, Live::Gone) => Undo::WorkloadGone,
-        (Standing::Undone, _, _) => Undo::Nothing,
-        (_, Some(later), _) => Undo::LaterRun(later),
-        _ if !source.record.run.as_ref().is_some_and(can_roll_back) => Undo::InTemplate,
+        (_, _, LiveWorkload::Gone) => RollbackOption::WorkloadGone,
+        (ReportStatus::RolledBack, _, _) => RollbackOption::Nothing,
+        (_, Some(later), _) => RollbackOption::LaterRun(later),
+        _ if !source.record.run.as_ref().is_some_and(can_roll_back) => RollbackOption::InTemplate,
         (
-            Standing::NeedsHelp
-            | Standing::Halted
-            | Standing::UnderWay
-            | Standing::Aborted
-            | Standing::Superseded
-            | Standing::Done,
+            ReportStatus::RollbackIncomplete
+            | ReportStatus::Stopped
+            | ReportStatus::InProgress
+            | ReportStatus::Aborted
+            | ReportStatus::Superseded
+            | ReportStatus::Done,
             None,
-            Live::Seen { .. } | Live::Unread(_),
-        ) => Undo::Command(command("rollback", source.workload)),
+            LiveWorkload::Seen { .. } | LiveWorkload::Unread(_),
+        ) => RollbackOption::Command(command("rollback", source.workload)),
     }
 }

@@ -1,32 +1,32 @@
 //! The change in resource requests that a run made. An unknown change is a variant, never zero.
 
-use crate::core::history::Chapter;
+use crate::core::history::HistoryEntry;
 use crate::core::journal::RunSummary;
 use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::{Amounts, ContainerResources};
-use crate::core::rollout::outcome::Ending;
+use crate::core::rollout::outcome::RunOutcome;
 
 /// Total CPU and memory requests of the resized containers, before and after a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Change {
+pub struct RequestsChange {
     pub pods: usize,
     pub before: Amounts,
     pub after: Amounts,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Effect {
+pub enum RunEffect {
     /// The change over the pods that were observed at the new values.
-    Changed(Change),
+    Changed(RequestsChange),
     /// Every resized pod was observed back at its old values, or none was resized.
     Unchanged,
-    Unknown(Unknown),
+    Unknown(UnknownEffect),
 }
 
 /// Why a run's change is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unknown {
-    NotOver,
+pub enum UnknownEffect {
+    Unfinished,
     /// The superseding run reports these pods.
     Superseded {
         by_run: u32,
@@ -35,35 +35,37 @@ pub enum Unknown {
         pods: usize,
     },
     /// Aborted while resizes were in flight.
-    StoppedOnTheWay,
+    AbortedInFlight,
     /// Some pods were deleted or skipped, and the baselines differ between pods.
-    WhichPods {
+    MixedBaselines {
         at_target: usize,
         touched: usize,
     },
 }
 
-impl Effect {
-    pub fn of(chapter: &Chapter) -> Self {
+impl RunEffect {
+    pub fn of(chapter: &HistoryEntry) -> Self {
         let run = &chapter.summary;
         if chapter.ended.is_none() {
-            return Self::Unknown(Unknown::NotOver);
+            return Self::Unknown(UnknownEffect::Unfinished);
         }
-        match &run.ending {
-            Ending::Aborted { .. } if run.steps.last().is_some_and(|step| step.at_target.is_none()) => {
-                Self::Unknown(Unknown::StoppedOnTheWay)
+        match &run.outcome {
+            RunOutcome::Aborted { .. } if run.steps.last().is_some_and(|step| step.at_target.is_none()) => {
+                Self::Unknown(UnknownEffect::AbortedInFlight)
             }
-            Ending::ValidatedWithoutPersistence
-            | Ending::ValidatedAwaitingPersistence
-            | Ending::Persisted
-            | Ending::Aborted { .. } => held(run),
-            Ending::RolledBack { .. } => Self::Unchanged,
-            Ending::RollbackIncomplete { .. } => Self::Unknown(Unknown::NotRestored { pods: run.not_restored.len() }),
-            Ending::Superseded { by_run } => Self::Unknown(Unknown::Superseded { by_run: *by_run }),
+            RunOutcome::ValidatedWithoutPersistence
+            | RunOutcome::ValidatedAwaitingPersistence
+            | RunOutcome::Persisted
+            | RunOutcome::Aborted { .. } => change_at_target(run),
+            RunOutcome::RolledBack { .. } => Self::Unchanged,
+            RunOutcome::RollbackIncomplete { .. } => {
+                Self::Unknown(UnknownEffect::NotRestored { pods: run.not_restored.len() })
+            }
+            RunOutcome::Superseded { by_run } => Self::Unknown(UnknownEffect::Superseded { by_run: *by_run }),
         }
     }
 
-    pub const fn change(&self) -> Option<&Change> {
+    pub const fn change(&self) -> Option<&RequestsChange> {
         match self {
             Self::Changed(change) => Some(change),
             Self::Unchanged | Self::Unknown(_) => None,
@@ -72,39 +74,39 @@ impl Effect {
 }
 
 /// The change over the pods that were last observed at target.
-fn held(run: &RunSummary) -> Effect {
+fn change_at_target(run: &RunSummary) -> RunEffect {
     let at_target = run.steps.iter().rfind(|step| step.at_target.is_some()).map_or(0, |step| step.pods);
     if at_target == 0 {
-        return Effect::Unchanged;
+        return RunEffect::Unchanged;
     }
-    let touched = run.before.iter().fold(0_usize, |all, (_, pods)| all.saturating_add(*pods));
-    let of = |block: &ContainerResources, pods| Change::of(block, &run.started.target, pods);
-    match &run.before[..] {
+    let touched = run.baselines.iter().fold(0_usize, |all, (_, pods)| all.saturating_add(*pods));
+    let of = |block: &ContainerResources, pods| RequestsChange::of(block, &run.started.target, pods);
+    match &run.baselines[..] {
         // All pods had the same baseline, so it does not matter which ones remain.
-        [(block, _)] => Effect::Changed(of(block, at_target)),
-        blocks if at_target == touched => {
-            Effect::Changed(blocks.iter().map(|(block, pods)| of(block, *pods)).fold(Change::default(), Change::and))
-        }
-        _ => Effect::Unknown(Unknown::WhichPods { at_target, touched }),
+        [(block, _)] => RunEffect::Changed(of(block, at_target)),
+        blocks if at_target == touched => RunEffect::Changed(
+            blocks.iter().map(|(block, pods)| of(block, *pods)).fold(RequestsChange::default(), RequestsChange::plus),
+        ),
+        _ => RunEffect::Unknown(UnknownEffect::MixedBaselines { at_target, touched }),
     }
 }
 
-impl Change {
+impl RequestsChange {
     fn of(before: &ContainerResources, target: &ContainerResources, pods: usize) -> Self {
         let after = before.iter().map(|(name, block)| {
             let wanted = target.get(name).map_or(*block, |wanted| block.overlaid(wanted));
             (name.clone(), wanted)
         });
-        Self { pods, before: asked(before, pods), after: asked(&after.collect(), pods) }
+        Self { pods, before: total_requests(before, pods), after: total_requests(&after.collect(), pods) }
     }
 
     /// The sum of both changes.
     #[must_use]
-    pub fn and(self, other: Self) -> Self {
+    pub fn plus(self, other: Self) -> Self {
         Self {
             pods: self.pods.saturating_add(other.pods),
-            before: self.before.with(other.before, u64::saturating_add),
-            after: self.after.with(other.after, u64::saturating_add),
+            before: self.before.combine(other.before, u64::saturating_add),
+            after: self.after.combine(other.after, u64::saturating_add),
         }
     }
 
@@ -127,10 +129,10 @@ fn difference(before: Option<u64>, after: Option<u64>) -> Option<i64> {
 }
 
 /// The total requests of `pods` pods with these containers.
-fn asked(containers: &ContainerResources, pods: usize) -> Amounts {
-    let one = containers
-        .values()
-        .fold(Amounts::default(), |all, block| all.with(block.with_implied_requests().requests, u64::saturating_add));
+fn total_requests(containers: &ContainerResources, pods: usize) -> Amounts {
+    let one = containers.values().fold(Amounts::default(), |all, block| {
+        all.combine(block.with_implied_requests().requests, u64::saturating_add)
+    });
     let pods = u64::try_from(pods).unwrap_or(u64::MAX);
-    one.with(one, |amount, _| amount.saturating_mul(pods))
+    one.combine(one, |amount, _| amount.saturating_mul(pods))
 }

@@ -10,38 +10,41 @@ mod tests;
 
 use jiff::Timestamp;
 
-pub use account::{Account, Gap, Lasting, Signal, Source, Standing, Undo, Wanted};
-pub use effect::{Change, Effect, Unknown};
-pub use pods::{Live, Now, PodRow, Pods};
+pub use account::{
+    EvaluatorMeasurements, NewPodValues, ObservationGap, ReportInputs, ReportStatus, RollbackOption, RunReport,
+    TargetValue,
+};
+pub use effect::{RequestsChange, RunEffect, UnknownEffect};
+pub use pods::{CurrentPod, LiveWorkload, PodRow, ReportPods};
 pub use price::Prices;
 
 use super::workload::WorkloadRef;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Report {
-    pub made_at: Timestamp,
+    pub generated_at: Timestamp,
     pub context: Option<String>,
-    pub place: Place,
+    pub scope: ReportScope,
     pub prices: Option<Prices>,
     /// By namespace and name.
-    pub accounts: Vec<Account>,
+    pub runs: Vec<RunReport>,
     /// Workloads whose record is unreadable, with the reason.
     pub unread: Vec<(WorkloadRef, String)>,
 }
 
 /// The scope of a report.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum ReportScope {
     Workload,
     Namespace(String),
-    Everywhere,
+    AllNamespaces,
 }
 
 /// Sums over the workloads of a report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Totals {
     /// Summed over the workloads whose change is known.
-    pub change: Change,
+    pub change: RequestsChange,
     /// Workloads whose pods have new values.
     pub changed: usize,
     /// Workloads without a change.
@@ -53,15 +56,15 @@ pub struct Totals {
 impl Report {
     pub fn totals(&self) -> Totals {
         let start = Totals { unknown: self.unread.len(), ..Totals::default() };
-        self.accounts.iter().fold(start, |all, account| match account.effect {
-            Effect::Changed(change) => Totals { change: all.change.and(change), changed: all.changed + 1, ..all },
-            Effect::Unchanged => Totals { unchanged: all.unchanged + 1, ..all },
-            Effect::Unknown(_) => Totals { unknown: all.unknown + 1, ..all },
+        self.runs.iter().fold(start, |all, account| match account.effect {
+            RunEffect::Changed(change) => Totals { change: all.change.plus(change), changed: all.changed + 1, ..all },
+            RunEffect::Unchanged => Totals { unchanged: all.unchanged + 1, ..all },
+            RunEffect::Unknown(_) => Totals { unknown: all.unknown + 1, ..all },
         })
     }
 
     /// The number of runs in this state.
-    pub fn count(&self, standing: Standing) -> usize {
-        self.accounts.iter().filter(|account| account.standing == standing).count()
+    pub fn count(&self, standing: ReportStatus) -> usize {
+        self.runs.iter().filter(|account| account.status == standing).count()
     }
 }

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::account::Wanted;
+use super::account::TargetValue;
 use crate::core::health::{Restarts, restarts};
-use crate::core::journal::{Fate, Intent, Run};
-use crate::core::persist::Delivery;
+use crate::core::journal::{PodDisposition, RecordedPod, Run};
+use crate::core::persist::ManagedBy;
 use crate::core::pod::{PodUid, PodView};
 use crate::core::resources::ContainerResources;
 
 /// The live state of a workload at report time.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Live {
+pub enum LiveWorkload {
     Seen {
         template: ContainerResources,
         /// The tool that manages its manifest.
-        delivery: Option<Delivery>,
+        delivery: Option<ManagedBy>,
         pods: BTreeMap<PodUid, PodView>,
     },
     /// The workload was deleted.
@@ -25,7 +25,7 @@ pub enum Live {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum Pods {
+pub enum ReportPods {
     /// The pods of the last run, ordered by step.
     Listed(Vec<PodRow>),
     /// For earlier runs, the record keeps only the count.
@@ -35,14 +35,14 @@ pub enum Pods {
 #[derive(Clone, PartialEq, Debug)]
 pub struct PodRow {
     pub name: Box<str>,
-    pub fate: Fate,
+    pub fate: PodDisposition,
     /// Millicores or bytes, in the order of the target values; `None` if unset.
     pub before: Vec<Option<u64>>,
-    pub now: Now,
+    pub now: CurrentPod,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Now {
+pub enum CurrentPod {
     Seen {
         /// Actual values, in the order of the target values; `None` if unset or not reported.
         values: Vec<Option<u64>>,
@@ -53,42 +53,46 @@ pub enum Now {
     Unread,
 }
 
-pub(super) fn listed(run: &Run, wanted: &[Wanted], live: &Live) -> Vec<PodRow> {
-    let row = |(uid, intent): (&PodUid, &Intent)| PodRow {
+pub(super) fn pod_rows(run: &Run, wanted: &[TargetValue], live: &LiveWorkload) -> Vec<PodRow> {
+    let row = |(uid, intent): (&PodUid, &RecordedPod)| PodRow {
         name: intent.name.clone(),
-        fate: intent.fate,
+        fate: intent.disposition,
         before: wanted.iter().map(|one| intent.baseline.get(&one.container)?.get(one.key)).collect(),
         now: match live {
-            Live::Seen { pods, .. } => pods.get(uid).map_or(Now::Gone, |pod| now(pod, &intent.restarts, wanted)),
-            Live::Gone => Now::Gone,
-            Live::Unread(_) => Now::Unread,
+            LiveWorkload::Seen { pods, .. } => {
+                pods.get(uid).map_or(CurrentPod::Gone, |pod| now(pod, &intent.restarts, wanted))
+            }
+            LiveWorkload::Gone => CurrentPod::Gone,
+            LiveWorkload::Unread(_) => CurrentPod::Unread,
         },
     };
-    let mut rows = run.intents.iter().map(row).collect::<Vec<_>>();
+    let mut rows = run.pods.iter().map(row).collect::<Vec<_>>();
     rows.sort_by(|a, b| (step(a.fate), &a.name).cmp(&(step(b.fate), &b.name)));
     rows
 }
 
 /// The zero-based step that selected the pod. Excluded pods sort last.
-const fn step(fate: Fate) -> usize {
+const fn step(fate: PodDisposition) -> usize {
     match fate {
-        Fate::Taken { step } => step,
-        Fate::Released | Fate::Skipped | Fate::Evicted | Fate::Foreign => usize::MAX,
+        PodDisposition::Selected { step } => step,
+        PodDisposition::Superseded | PodDisposition::Skipped | PodDisposition::Evicted | PodDisposition::Foreign => {
+            usize::MAX
+        }
     }
 }
 
-fn now(pod: &PodView, before: &Restarts, wanted: &[Wanted]) -> Now {
+fn now(pod: &PodView, before: &Restarts, wanted: &[TargetValue]) -> CurrentPod {
     let count = |restarts: &Restarts| restarts.values().fold(0_u32, |all, count| all.saturating_add(*count));
-    Now::Seen { values: values(pod, wanted), restarts: count(&restarts(pod)).saturating_sub(count(before)) }
+    CurrentPod::Seen { values: values(pod, wanted), restarts: count(&restarts(pod)).saturating_sub(count(before)) }
 }
 
-fn values(pod: &PodView, wanted: &[Wanted]) -> Vec<Option<u64>> {
-    let value = |one: &Wanted| pod.containers.get(one.container.as_str())?.actual?.get(one.key);
+fn values(pod: &PodView, wanted: &[TargetValue]) -> Vec<Option<u64>> {
+    let value = |one: &TargetValue| pod.containers.get(one.container.as_str())?.actual?.get(one.key);
     wanted.iter().map(value).collect()
 }
 
 /// The number of current pods, and of those without the target values.
-pub(super) fn without(pods: &BTreeMap<PodUid, PodView>, wanted: &[Wanted]) -> (usize, usize) {
+pub(super) fn count_off_target(pods: &BTreeMap<PodUid, PodView>, wanted: &[TargetValue]) -> (usize, usize) {
     let target = wanted.iter().map(|one| Some(one.value)).collect::<Vec<_>>();
     (pods.len(), pods.values().filter(|pod| values(pod, wanted) != target).count())
 }

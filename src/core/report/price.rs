@@ -1,6 +1,6 @@
 //! Cost estimates from user-supplied prices.
 
-use super::effect::Change;
+use super::effect::RequestsChange;
 use crate::core::analysis::decimal::Decimal;
 
 /// Monthly prices. At least one is set.
@@ -17,7 +17,7 @@ const GIB: i128 = 1 << 30;
 
 impl Prices {
     /// The monthly saving, negative for an increase. `None` if no priced resource is requested.
-    pub fn saved(&self, change: &Change) -> Option<Decimal> {
+    pub fn saved(&self, change: &RequestsChange) -> Option<Decimal> {
         let part = |price: Option<Decimal>, beyond: Option<i64>, unit: i128| {
             let paid = i128::from(price?.get_millionths()) * i128::from(beyond?);
             // To the nearest millionth.

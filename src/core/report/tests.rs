@@ -8,13 +8,15 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::analysis::decimal::Decimal;
-use crate::core::journal::{Append, Entry, Folded, Generations, LeftAlone, Record, RunStarted, SCHEMA, TakenPod};
+use crate::core::journal::{
+    Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
+};
 use crate::core::pod::{PodUid, PodView};
 use crate::core::quantity::{Bytes, Millicores};
 use crate::core::resources::ContainerResources;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::Ending;
-use crate::core::status::Operator;
+use crate::core::rollout::outcome::RunOutcome;
+use crate::core::status::LeaseHolder;
 use crate::core::testing;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 
@@ -31,60 +33,60 @@ fn started(target: &str) -> Entry {
 }
 
 /// One step that selects the given number of pods for each baseline block.
-fn taken(blocks: &[(&str, usize)]) -> Entry {
-    let all = blocks.iter().enumerate().flat_map(|(baseline, (_, pods))| (0..*pods).map(move |_| baseline));
+fn taken(baselines: &[(&str, usize)]) -> Entry {
+    let all = baselines.iter().enumerate().flat_map(|(baseline, (_, pods))| (0..*pods).map(move |_| baseline));
     let pods = all.enumerate().map(|(n, baseline)| {
         let (uid, name) = (PodUid::new(&format!("uid-{n}")), format!("web-{n}").into());
-        TakenPod { uid, name, baseline, restarts: BTreeMap::new() }
+        SelectedPod { uid, name, baseline, restarts: BTreeMap::new() }
     });
-    let blocks = blocks.iter().map(|(block, _)| testing::containers(&[("app", block)])).collect();
-    Entry::Taken { step: 0, wanted: 1, blocks, pods: pods.collect() }
+    let baselines = baselines.iter().map(|(block, _)| testing::containers(&[("app", block)])).collect();
+    Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: pods.collect() }
 }
 
 fn at_target(pods: usize) -> Entry {
     Entry::AtTarget { step: 0, pods, generations: Generations::default() }
 }
 
-fn ended(ending: Ending) -> Entry {
+fn ended(ending: RunOutcome) -> Entry {
     let not_restored =
-        if matches!(ending, Ending::RollbackIncomplete { .. }) { vec!["web-0".into()] } else { Vec::new() };
+        if matches!(ending, RunOutcome::RollbackIncomplete { .. }) { vec!["web-0".into()] } else { Vec::new() };
     Entry::Ended { ending, not_restored, preempted: Vec::new() }
 }
 
 fn asked() -> Cause {
-    Cause::Asked { by: "ana".into() }
+    Cause::Requested { by: "ana".into() }
 }
 
 fn record(entries: Vec<Entry>) -> Record {
     let append =
         |(second, entry)| Append { schema: SCHEMA, at: at(second), by: "ana@laptop".into(), entries: vec![entry] };
-    Record::fold(Folded::default(), (0..).zip(entries).map(append)).unwrap()
+    Record::replay(CompactedHistory::default(), (0..).zip(entries).map(append)).unwrap()
 }
 
 fn workload() -> WorkloadRef {
     WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() }
 }
 
-fn account(record: &Record, live: &Live) -> Account {
-    let source = Source { workload: &workload(), record, operator: &Operator::Nobody, live };
-    Account::of(source, None, at(100)).unwrap()
+fn account(record: &Record, live: &LiveWorkload) -> RunReport {
+    let source = ReportInputs { workload: &workload(), record, operator: &LeaseHolder::Vacant, live };
+    RunReport::of(source, None, at(100)).unwrap()
 }
 
-fn unread() -> Live {
-    Live::Unread("forbidden".into())
+fn unread() -> LiveWorkload {
+    LiveWorkload::Unread("forbidden".into())
 }
 
-fn seen(template: &str, pods: &[&str]) -> Live {
+fn seen(template: &str, pods: &[&str]) -> LiveWorkload {
     let pod = |(n, block): (usize, &&str)| {
         let uid = PodUid::new(&format!("uid-{n}"));
         (uid.clone(), PodView { uid, ..testing::pod(&[("app", block)]) })
     };
     let template = testing::containers(&[("app", template)]);
-    Live::Seen { template, delivery: None, pods: pods.iter().enumerate().map(pod).collect() }
+    LiveWorkload::Seen { template, delivery: None, pods: pods.iter().enumerate().map(pod).collect() }
 }
 
 /// Millicores and bytes, before and after.
-fn sums(change: &Change) -> [Option<u64>; 4] {
+fn sums(change: &RequestsChange) -> [Option<u64>; 4] {
     [
         change.before.cpu.map(Millicores::get),
         change.after.cpu.map(Millicores::get),
@@ -105,18 +107,18 @@ fn requests_are_summed_before_and_after(
     #[case] target: &str,
     #[case] want: [Option<u64>; 4],
 ) {
-    let ending = ended(Ending::ValidatedWithoutPersistence);
+    let ending = ended(RunOutcome::ValidatedWithoutPersistence);
     let record = record(vec![started(target), taken(blocks), at_target(there), ending]);
-    let Effect::Changed(change) = account(&record, &unread()).effect else { panic!("it is known") };
+    let RunEffect::Changed(change) = account(&record, &unread()).effect else { panic!("it is known") };
     assert_eq!((change.pods, sums(&change)), (there, want));
 }
 
 #[rstest]
-#[case::taken_back(Some(2), Ending::RolledBack { cause: asked() }, Effect::Unchanged)]
-#[case::stuck(Some(2), Ending::RollbackIncomplete { cause: asked() }, Effect::Unknown(Unknown::NotRestored { pods: 1 }))]
-#[case::aborted_on_the_way(None, Ending::Aborted { by: "ana".into() }, Effect::Unknown(Unknown::StoppedOnTheWay))]
-#[case::some_went(Some(2), Ending::Persisted, Effect::Unknown(Unknown::WhichPods { at_target: 2, touched: 3 }))]
-fn an_unknown_change_has_no_total(#[case] there: Option<usize>, #[case] ending: Ending, #[case] want: Effect) {
+#[case::taken_back(Some(2), RunOutcome::RolledBack { cause: asked() }, RunEffect::Unchanged)]
+#[case::stuck(Some(2), RunOutcome::RollbackIncomplete { cause: asked() }, RunEffect::Unknown(UnknownEffect::NotRestored { pods: 1 }))]
+#[case::aborted_on_the_way(None, RunOutcome::Aborted { by: "ana".into() }, RunEffect::Unknown(UnknownEffect::AbortedInFlight))]
+#[case::some_went(Some(2), RunOutcome::Persisted, RunEffect::Unknown(UnknownEffect::MixedBaselines { at_target: 2, touched: 3 }))]
+fn an_unknown_change_has_no_total(#[case] there: Option<usize>, #[case] ending: RunOutcome, #[case] want: RunEffect) {
     let mut entries = vec![started("requests.cpu=100m"), taken(&[(OLD, 2), (OTHER, 1)])];
     entries.extend(there.map(at_target));
     entries.push(ended(ending));
@@ -127,17 +129,27 @@ fn an_unknown_change_has_no_total(#[case] there: Option<usize>, #[case] ending: 
 fn an_unfinished_run_is_excluded_from_totals() {
     let record = record(vec![started("requests.cpu=100m"), taken(&[(OLD, 2)]), at_target(2)]);
     let account = account(&record, &unread());
-    assert_eq!((account.standing, account.effect), (Standing::Halted, Effect::Unknown(Unknown::NotOver)));
+    assert_eq!(
+        (account.status, account.effect),
+        (ReportStatus::Stopped, RunEffect::Unknown(UnknownEffect::Unfinished))
+    );
     let report = report(vec![account]);
     assert_eq!(report.totals(), Totals { unknown: 1, ..Totals::default() });
 }
 
-fn report(accounts: Vec<Account>) -> Report {
-    Report { made_at: at(100), context: None, place: Place::Everywhere, prices: None, accounts, unread: Vec::new() }
+fn report(runs: Vec<RunReport>) -> Report {
+    Report {
+        generated_at: at(100),
+        context: None,
+        scope: ReportScope::AllNamespaces,
+        prices: None,
+        runs,
+        unread: Vec::new(),
+    }
 }
 
 fn done() -> Record {
-    let ending = ended(Ending::ValidatedWithoutPersistence);
+    let ending = ended(RunOutcome::ValidatedWithoutPersistence);
     record(vec![started("requests.cpu=100m"), taken(&[(OLD, 2)]), at_target(2), ending])
 }
 
@@ -150,7 +162,8 @@ fn money(#[case] cpu: Option<&str>, #[case] memory: Option<&str>, #[case] beyond
     let prices = Prices { cpu: price(cpu), memory: price(memory), currency: "EUR".into() };
     let amounts = |cpu: u64| testing::block(&format!("requests.cpu={cpu}m,requests.memory=1Gi")).requests;
     let beyond = beyond.trim_end_matches('m').parse::<i64>().unwrap();
-    let change = Change { pods: 1, before: amounts(1000), after: amounts(1000_u64.saturating_add_signed(beyond)) };
+    let change =
+        RequestsChange { pods: 1, before: amounts(1000), after: amounts(1000_u64.saturating_add_signed(beyond)) };
     assert_eq!(prices.saved(&change), want.map(|want| want.parse().unwrap()));
 }
 
@@ -159,35 +172,42 @@ fn money(#[case] cpu: Option<&str>, #[case] memory: Option<&str>, #[case] beyond
 #[case::it_does_not(OLD, "kubectl kapr adopt deployment/web -n shop")]
 fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[case] want: &str) {
     let account = account(&done(), &seen(template, &["requests.cpu=100m", "requests.cpu=100m"]));
-    assert!(format!("{:?}", account.lasting).contains(want), "{:?}", account.lasting);
-    assert_eq!(account.undo, Undo::Command("kubectl kapr rollback deployment/web -n shop".into()));
+    assert!(format!("{:?}", account.new_pods).contains(want), "{:?}", account.new_pods);
+    assert_eq!(account.undo, RollbackOption::Command("kubectl kapr rollback deployment/web -n shop".into()));
 }
 
 #[test]
 fn gaps_in_observation_are_listed() {
-    let gaps = |record: &Record, live: &Live| account(record, live).gaps;
+    let gaps = |record: &Record, live: &LiveWorkload| account(record, live).gaps;
     let one_is_old = seen(OLD, &["requests.cpu=100m", OLD]);
-    let want = [Gap::NothingMeasured, Gap::WithoutValues { pods: 1, of: 2 }, Gap::AfterTheEnd];
+    let want = [
+        ObservationGap::NothingMeasured,
+        ObservationGap::WithoutValues { pods: 1, of: 2 },
+        ObservationGap::AfterTheEnd,
+    ];
     assert_eq!(gaps(&done(), &one_is_old), want);
-    assert_eq!(gaps(&done(), &unread())[1], Gap::PodsNotRead("forbidden".into()));
-    assert_eq!(gaps(&done(), &Live::Gone)[1], Gap::WorkloadGone);
-    let left = Entry::LeftAlone { why: LeftAlone::Foreign, pods: vec![PodUid::new("uid-1")] };
-    let ending = ended(Ending::ValidatedWithoutPersistence);
+    assert_eq!(gaps(&done(), &unread())[1], ObservationGap::PodsNotRead("forbidden".into()));
+    assert_eq!(gaps(&done(), &LiveWorkload::Gone)[1], ObservationGap::WorkloadGone);
+    let left = Entry::PodsExcluded { why: ExclusionReason::Foreign, pods: vec![PodUid::new("uid-1")] };
+    let ending = ended(RunOutcome::ValidatedWithoutPersistence);
     let record = record(vec![started("requests.cpu=100m"), taken(&[(OLD, 2)]), left, at_target(1), ending]);
-    assert_eq!(gaps(&record, &unread())[1], Gap::LeftAlone(vec!["web-1".into()]));
+    assert_eq!(gaps(&record, &unread())[1], ObservationGap::Excluded(vec!["web-1".into()]));
 }
 
 #[test]
 fn pod_rows_have_previous_and_current_values() {
     let mut live = seen(OLD, &["requests.cpu=100m"]);
-    let Live::Seen { pods, .. } = &mut live else { panic!("it was seen") };
+    let LiveWorkload::Seen { pods, .. } = &mut live else { panic!("it was seen") };
     for pod in pods.values_mut() {
         pod.containers.get_mut("app").unwrap().restart_count = 2;
     }
-    let Pods::Listed(rows) = account(&done(), &live).pods else { panic!("of the last run they are kept") };
+    let ReportPods::Listed(rows) = account(&done(), &live).pods else { panic!("of the last run they are kept") };
     let before = rows.iter().map(|row| row.before.clone()).collect::<Vec<_>>();
     assert_eq!(before, [vec![Some(400)], vec![Some(400)]]);
-    assert_eq!([&rows[0].now, &rows[1].now], [&Now::Seen { values: vec![Some(100)], restarts: 2 }, &Now::Gone]);
+    assert_eq!(
+        [&rows[0].now, &rows[1].now],
+        [&CurrentPod::Seen { values: vec![Some(100)], restarts: 2 }, &CurrentPod::Gone]
+    );
 }
 
 #[test]
@@ -198,9 +218,9 @@ fn an_earlier_run_is_reported_from_its_summary() {
     let append = |entry| Append { schema: SCHEMA, at: at(50), by: "bob@desk".into(), entries: vec![entry] };
     record = record.append(append(Entry::RunStarted(Box::new(second)))).unwrap();
     let live = Arc::new(unread());
-    let source = Source { workload: &workload(), record: &record, operator: &Operator::Nobody, live: &live };
-    let first = Account::of(source, Some(1), at(100)).unwrap();
-    assert_eq!((&first.pods, &first.undo), (&Pods::Counted(2), &Undo::LaterRun(2)));
-    assert!(first.gaps.contains(&Gap::PodsNotKept) && first.effect.change().is_some());
-    assert_eq!(Account::of(source, Some(7), at(100)), Err(vec![1, 2]));
+    let source = ReportInputs { workload: &workload(), record: &record, operator: &LeaseHolder::Vacant, live: &live };
+    let first = RunReport::of(source, Some(1), at(100)).unwrap();
+    assert_eq!((&first.pods, &first.undo), (&ReportPods::Counted(2), &RollbackOption::LaterRun(2)));
+    assert!(first.gaps.contains(&ObservationGap::PodsNotRecorded) && first.effect.change().is_some());
+    assert_eq!(RunReport::of(source, Some(7), at(100)), Err(vec![1, 2]));
 }

@@ -3,93 +3,96 @@
 
 use super::choose;
 use super::event::{Event, Level, PodState};
-use super::observation::{Observation, WorkloadSighting};
-use super::outcome::{Ending, Stop};
-use super::pod::{Asks, Pod, Stand};
+use super::observation::{Observation, ObservedWorkload};
+use super::outcome::{RunOutcome, StopReason};
+use super::pod::{PodProgress, SpecMatches, TrackedRunPod};
 use super::result::current_template;
-use super::step::{Out, Rollout, Work, warning};
-use crate::core::adopt::{Adoption, Answer, Order, Progress, Task, with_live_requests};
-use crate::core::journal::{Entry, Fate, LeftAlone, Stage, TakenPod};
+use super::step::{PendingOutput, ProcessState, Rollout, warning};
+use crate::core::adopt::{Adoption, AdoptionOrder, AdoptionOutcome, AdoptionState, AdoptionTask, with_live_requests};
+use crate::core::journal::{Entry, ExclusionReason, PodDisposition, SelectedPod, Stage};
 use crate::core::persist::with_earlier;
 use crate::core::pod::{PodUid, PodView};
-use crate::core::resources::{ContainerResources, Key, carries};
-use crate::core::time::Steady;
+use crate::core::resources::{ContainerResources, ResourceKey, contains_values};
+use crate::core::time::ConnectedInstant;
 use crate::core::workload::WorkloadRef;
 use crate::core::{health, resize};
 
 /// Adoption state that is kept in memory only.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Adopting {
+pub(super) struct AdoptionProgress {
     /// The adoption has failed, and the template is being restored.
-    pub gives_up: bool,
+    pub has_failed: bool,
     /// A stop that is deferred until the workload is released.
-    pub stop: Option<Stop>,
+    pub deferred_stop: Option<StopReason>,
     /// When the template got the values.
-    pub since: Option<Steady>,
+    pub adopted_at: Option<ConnectedInstant>,
     /// The pods that are resized before the workload is held, and since when.
-    resizing: Option<(Steady, Vec<PodUid>)>,
+    resizing: Option<(ConnectedInstant, Vec<PodUid>)>,
     /// Some pods were created during the adoption and lack the values.
-    pub lacks: bool,
+    pub has_outdated_pods: bool,
     /// The old values, if the template could not be restored to them.
-    pub stays: ContainerResources,
+    pub unrestored: ContainerResources,
     /// The template has its old values again.
-    pub is_back: bool,
+    pub is_restored: bool,
     /// The resources that this process has written to the template.
     pub written: ContainerResources,
 }
 
 impl Rollout {
     /// Advances the adoption after the last step. Returns whether the state changed.
-    pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
-        if let WorkloadSighting::Gone(_) = observation.workload {
-            self.end(Ending::ValidatedWithoutPersistence, observation.now, out);
+    pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+        if let ObservedWorkload::Gone(_) = observation.workload {
+            self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out);
             return true;
         }
-        if let Some(since) = self.adopting.since {
-            return self.give_to_born(since, observation, out);
+        if let Some(since) = self.adopting.adopted_at {
+            return self.resize_pods_created_during_hold(since, observation, out);
         }
-        if self.work == Work::On
-            && matches!(self.run.adoption, Some(Progress::Wanted { .. }))
+        if self.process == ProcessState::Running
+            && matches!(self.run.adoption, Some(AdoptionState::Requested { .. }))
             && let Some(changed) = self.resize_new_pods(observation, out)
         {
             return changed;
         }
-        self.adopting.gives_up |= matches!(&self.run.adoption, Some(Progress::Begun(adoption)) if adoption.undoes);
-        let backs = self.adopting.gives_up;
-        let Some(answer) = self.answer(backs, observation, out) else { return false };
+        self.adopting.has_failed |=
+            matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if adoption.is_undo);
+        let backs = self.adopting.has_failed;
+        let Some(answer) = self.poll_adoption_task(backs, observation, out) else { return false };
         let ending = match answer {
-            Answer::Begun(adoption) => {
+            AdoptionOutcome::Planned(adoption) => {
                 self.record(out, Entry::Adopting(adoption), observation.now);
                 return true;
             }
-            Answer::Stuck(message) if backs => {
-                self.stop(Stop::Refused { message }, observation);
+            AdoptionOutcome::Stuck(message) if backs => {
+                self.stop(StopReason::Refused { message }, observation);
                 return false;
             }
-            Answer::Stuck(message) => return self.give_up(&message, out),
-            Answer::NotDelivered => {
-                self.adopting.stop.get_or_insert(Stop::TimedOut);
-                return self.give_up("no manifest with these values was applied", out);
+            AdoptionOutcome::Stuck(message) => return self.fail_adoption(&message, out),
+            AdoptionOutcome::ManifestNotApplied => {
+                self.adopting.deferred_stop.get_or_insert(StopReason::TimedOut);
+                return self.fail_adoption("no manifest with these values was applied", out);
             }
-            Answer::Refused(message) => {
-                out.events.push(unkept(&message));
-                Ending::ValidatedWithoutPersistence
+            AdoptionOutcome::Refused(message) => {
+                out.events.push(not_persisted_warning(&message));
+                RunOutcome::ValidatedWithoutPersistence
             }
-            Answer::Released { why, .. } => {
-                out.events.push(released(&self.workload, &why));
-                Ending::ValidatedWithoutPersistence
+            AdoptionOutcome::Released { why, .. } => {
+                out.events.push(forced_release_warning(&self.workload, &why));
+                RunOutcome::ValidatedWithoutPersistence
             }
-            Answer::Done | Answer::Nothing | Answer::Rolls { .. } if backs => Ending::ValidatedWithoutPersistence,
-            Answer::Nothing => Ending::ValidatedWithoutPersistence,
-            Answer::Done => {
+            AdoptionOutcome::Done | AdoptionOutcome::NothingToUndo | AdoptionOutcome::NormalRollout { .. } if backs => {
+                RunOutcome::ValidatedWithoutPersistence
+            }
+            AdoptionOutcome::NothingToUndo => RunOutcome::ValidatedWithoutPersistence,
+            AdoptionOutcome::Done => {
                 self.note_written();
                 self.announce_consequences(out);
-                self.adopting.since = Some(observation.steady);
+                self.adopting.adopted_at = Some(observation.connected_now);
                 return true;
             }
-            Answer::Rolls { why, has } => {
-                out.events.push(rolls(&why));
-                if has { Ending::Persisted } else { Ending::ValidatedWithoutPersistence }
+            AdoptionOutcome::NormalRollout { why, has_values } => {
+                out.events.push(normal_rollout_warning(&why));
+                if has_values { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }
             }
         };
         self.end(ending, observation.now, out);
@@ -98,26 +101,29 @@ impl Rollout {
 
     /// Resizes the pods that were created since the run, before anything else changes. Returns whether the state changed, or `None`
     /// once the adoption may begin.
-    fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut Out) -> Option<bool> {
+    fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let resizing = self.adopting.resizing.clone();
         let (since, uids) =
-            resizing.unwrap_or_else(|| (observation.steady, self.select_outdated_pods(observation, out)));
+            resizing.unwrap_or_else(|| (observation.connected_now, self.select_outdated_pods(observation, out)));
         if uids.is_empty() {
             return None;
         }
         let in_flight = self.finish_resizes(since, observation, out);
         let mut pods = uids.iter().filter_map(|uid| Some((uid, self.pods.get(uid)?)));
         if in_flight
-            || pods.clone().any(|(_, pod)| is_coming(pod))
-                && !out.limits.over(since, self.run.started.policy.resize_timeout)
+            || pods.clone().any(|(_, pod)| is_resize_pending(pod))
+                && !out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout)
         {
             self.adopting.resizing = Some((since, uids));
             return Some(false);
         }
-        if let Some((uid, _)) = pods.find(|(_, pod)| lacks(pod) || pod.fate == Some(Fate::Skipped) && !pod.is_gone()) {
-            let name = &self.run.intents[uid].name;
-            out.events.push(unkept(&format!("pod {name} was created since the run and could not be resized")));
-            self.end(Ending::ValidatedWithoutPersistence, observation.now, out);
+        if let Some((uid, _)) = pods
+            .find(|(_, pod)| lacks_values(pod) || pod.disposition == Some(PodDisposition::Skipped) && !pod.is_gone())
+        {
+            let name = &self.run.pods[uid].name;
+            out.events
+                .push(not_persisted_warning(&format!("pod {name} was created since the run and could not be resized")));
+            self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out);
         } else {
             // Pods that are created from now on are resized after the adoption.
             self.adopting.resizing = Some((since, Vec::new()));
@@ -128,179 +134,216 @@ impl Rollout {
 
     /// Skips the new pods that were not resized in time. That withdraws their resizes, which a kubelet could otherwise apply much
     /// later. Returns whether any resize is still in flight; each one has its own timeout.
-    fn finish_resizes(&mut self, since: Steady, observation: &Observation<'_>, out: &mut Out) -> bool {
-        let timed_out = out.limits.over(since, self.run.started.policy.resize_timeout);
-        let is_stuck = |pod: &Pod| {
-            let has_failed = matches!(pod.stand, Stand::Bad(state, _) if state != PodState::Unhealthy);
-            has_failed && pod.seen.busy || timed_out && matches!(pod.stand, Stand::Due { .. })
+    fn finish_resizes(
+        &mut self,
+        since: ConnectedInstant,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> bool {
+        let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
+        let is_stuck = |pod: &TrackedRunPod| {
+            let has_failed = matches!(pod.progress, PodProgress::Failed(state, _) if state != PodState::Unhealthy);
+            has_failed && pod.observed.resize_outstanding
+                || timed_out && matches!(pod.progress, PodProgress::NeedsPatch { .. })
         };
-        let stuck = self.pods.iter().filter(|(_, pod)| matches!(pod.fate, Some(Fate::Taken { .. })) && is_stuck(pod));
+        let stuck = self
+            .pods
+            .iter()
+            .filter(|(_, pod)| matches!(pod.disposition, Some(PodDisposition::Selected { .. })) && is_stuck(pod));
         let pods = stuck.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if !pods.is_empty() {
-            self.record(out, Entry::LeftAlone { why: LeftAlone::Skipped, pods: pods.clone() }, observation.now);
-            self.look_at(pods.into_iter().collect(), observation, out);
+            self.record(
+                out,
+                Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: pods.clone() },
+                observation.now,
+            );
+            self.reconcile_pods(pods.into_iter().collect(), observation, out);
         }
-        self.sum.open > 0 || self.pods.values().any(|pod| matches!(pod.stand, Stand::Sent { .. } | Stand::Moving(_)))
+        self.counts.restoring > 0
+            || self
+                .pods
+                .values()
+                .any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)))
     }
 
     /// Adds the eligible pods that lack the values to the last step, and returns them.
-    fn select_outdated_pods(&mut self, observation: &Observation<'_>, out: &mut Out) -> Vec<PodUid> {
-        let outdated = self.pods.iter().filter(|(_, pod)| pod.stand == Stand::Free && pod.seen.asks != Asks::Target);
+    fn select_outdated_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Vec<PodUid> {
+        let outdated = self
+            .pods
+            .iter()
+            .filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.observed.spec != SpecMatches::Target);
         let uids = outdated.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if !uids.is_empty() {
             let last = self.run.started.policy.steps.shares().len() - 1;
-            let (entry, _) = choose::taken(&self.run, last, uids.len(), &uids, observation.pods);
+            let (entry, _) = choose::selection_entry(&self.run, last, uids.len(), &uids, observation.pods);
             self.record(out, entry, observation.now);
-            self.look_at(uids.iter().cloned().collect(), observation, out);
+            self.reconcile_pods(uids.iter().cloned().collect(), observation, out);
         }
         uids
     }
 
     /// Reports how an adoption differs from a normal template change.
-    fn announce_consequences(&self, out: &mut Out) {
-        let Some(Progress::Begun(adoption)) = &self.run.adoption else { return };
+    fn announce_consequences(&self, out: &mut PendingOutput) {
+        let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption else { return };
         let undo = self.workload.kind.has_replica_sets().then_some(
             "no revision was created, so `rollout undo` would return to the previous release, not to the old values",
         );
-        let conflict =
-            adoption.until.is_none().then_some("a server-side apply that changes these values needs --force-conflicts");
-        let adds_keys = adoption.want.iter().any(|(name, want)| {
-            adoption.had.get(name).is_some_and(|had| !want.values().added_to(&had.values()).is_empty())
+        let conflict = adoption
+            .manifest_deadline
+            .is_none()
+            .then_some("a server-side apply that changes these values needs --force-conflicts");
+        let adds_keys = adoption.desired.iter().any(|(name, want)| {
+            adoption.previous.get(name).is_some_and(|had| !want.values().added_to(&had.values()).is_empty())
         });
-        let added = (adds_keys && adoption.until.is_none())
+        let added = (adds_keys && adoption.manifest_deadline.is_none())
             .then_some("the template has new resource fields, which applying the old manifest does not remove");
-        for message in undo.into_iter().chain(conflict).chain(added).filter(|_| adoption.want != adoption.had) {
+        for message in undo.into_iter().chain(conflict).chain(added).filter(|_| adoption.desired != adoption.previous) {
             out.events.push(Event::Notice { level: Level::Info, message: message.to_owned() });
         }
     }
 
     /// Resizes the pods that the old template created during the hold, and warns about any that still lack the values.
-    fn give_to_born(&mut self, since: Steady, observation: &Observation<'_>, out: &mut Out) -> bool {
+    fn resize_pods_created_during_hold(
+        &mut self,
+        since: ConnectedInstant,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> bool {
         self.select_outdated_pods(observation, out);
         let timeout = self.run.started.policy.resize_timeout;
         if self.finish_resizes(since, observation, out)
-            || self.pods.values().any(is_coming) && !out.limits.over(since, timeout)
+            || self.pods.values().any(is_resize_pending) && !out.deadlines.has_elapsed(since, timeout)
         {
             return false;
         }
         let name = |uid| observation.pods.get(uid).map(|view| view.name.clone());
-        let lacking = self.pods.iter().filter(|(_, pod)| lacks(pod)).filter_map(|(uid, _)| name(uid));
-        let told = lacking
+        let lacking = self.pods.iter().filter(|(_, pod)| lacks_values(pod)).filter_map(|(uid, _)| name(uid));
+        let reported = lacking
             .map(|pod| warning(format!("pod {pod} was created during the adoption and does not have the values")));
         let before = out.events.len();
-        out.events.extend(told);
-        self.adopting.lacks = out.events.len() > before;
+        out.events.extend(reported);
+        self.adopting.has_outdated_pods = out.events.len() > before;
         self.finish_adoption(observation, out);
         true
     }
 
-    fn give_up(&mut self, message: &str, out: &mut Out) -> bool {
-        out.events.push(unkept(message));
-        self.adopting.gives_up = true;
+    fn fail_adoption(&mut self, message: &str, out: &mut PendingOutput) -> bool {
+        out.events.push(not_persisted_warning(message));
+        self.adopting.has_failed = true;
         true
     }
 
     /// Restores the template before the pods, so that new pods do not get the values again. Returns whether the state
     /// changed, or `None` once the template is restored.
-    pub(super) fn take_template_back(&mut self, observation: &Observation<'_>, out: &mut Out) -> Option<bool> {
-        let (Progress::Begun(adoption) | Progress::Over(adoption)) = self.run.adoption.clone()? else {
+    pub(super) fn restore_template(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
+        let (AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) = self.run.adoption.clone()?
+        else {
             self.record(out, Entry::TemplateRestored, observation.now);
             return Some(true);
         };
-        let Some(answer) = self.answer(true, observation, out) else { return Some(false) };
+        let Some(answer) = self.poll_adoption_task(true, observation, out) else { return Some(false) };
         match answer {
-            Answer::Begun(adoption) => self.record(out, Entry::Adopting(adoption), observation.now),
-            Answer::Stuck(message) => {
-                self.stop(Stop::Refused { message }, observation);
+            AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption), observation.now),
+            AdoptionOutcome::Stuck(message) => {
+                self.stop(StopReason::Refused { message }, observation);
                 return Some(false);
             }
-            Answer::Done | Answer::Rolls { has: true, .. } => {
+            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { has_values: true, .. } => {
                 self.note_written();
                 self.record(out, Entry::TemplateRestored, observation.now);
                 let workload = &self.workload;
-                let message = if adoption.until.is_some() {
+                let message = if adoption.manifest_deadline.is_some() {
                     format!("{workload} is released")
                 } else {
-                    self.adopting.is_back = true;
+                    self.adopting.is_restored = true;
                     format!(
                         "the template of {workload} is back at its old values. Applying a manifest with the new ones would \
                          replace the pods: revert it first"
                     )
                 };
                 out.events.push(Event::Notice { level: Level::Info, message });
-                self.take_born(&adoption, observation, out);
+                self.roll_back_new_pods(&adoption, observation, out);
             }
             // A stopping process does not retry failed requests, so it leaves the undo to the next one.
-            Answer::Released { has: false, .. } if self.adopting.stop.is_some() => {}
-            Answer::Released { why, has } => {
-                out.events.push(released(&self.workload, &why));
-                if has {
+            AdoptionOutcome::Released { has_values: false, .. } if self.adopting.deferred_stop.is_some() => {}
+            AdoptionOutcome::Released { why, has_values } => {
+                out.events.push(forced_release_warning(&self.workload, &why));
+                if has_values {
                     self.note_written();
                 } else {
                     self.note_not_restored(&adoption);
                 }
                 self.record(out, Entry::TemplateRestored, observation.now);
             }
-            Answer::Nothing | Answer::NotDelivered => self.record(out, Entry::TemplateRestored, observation.now),
-            Answer::Rolls { why, .. } => {
+            AdoptionOutcome::NothingToUndo | AdoptionOutcome::ManifestNotApplied => {
+                self.record(out, Entry::TemplateRestored, observation.now)
+            }
+            AdoptionOutcome::NormalRollout { why, .. } => {
                 self.record(out, Entry::TemplateRestored, observation.now);
                 out.events.push(warning(format!("the template was not restored: {why}")));
                 self.note_not_restored(&adoption);
             }
-            Answer::Refused(message) => {
+            AdoptionOutcome::Refused(message) => {
                 self.record(out, Entry::TemplateRestored, observation.now);
                 out.events.push(warning(format!("the template is unchanged: {message}")));
-                if observation.workload.delivery().is_none() {
-                    self.adopting.stays = adoption.had.iter().map(|(name, had)| (name.clone(), had.values())).collect();
+                if observation.workload.managed_by().is_none() {
+                    self.adopting.unrestored =
+                        adoption.previous.iter().map(|(name, had)| (name.clone(), had.values())).collect();
                 }
             }
         }
-        if let Some(stop) = self.adopting.stop.take() {
+        if let Some(stop) = self.adopting.deferred_stop.take() {
             self.stop(stop, observation);
         }
         Some(true)
     }
 
     fn note_not_restored(&mut self, adoption: &Adoption) {
-        if adoption.until.is_none() {
-            let old = if adoption.undoes { &adoption.want } else { &adoption.had };
-            self.adopting.stays = old.iter().map(|(name, old)| (name.clone(), old.values())).collect();
+        if adoption.manifest_deadline.is_none() {
+            let old = if adoption.is_undo { &adoption.desired } else { &adoption.previous };
+            self.adopting.unrestored = old.iter().map(|(name, old)| (name.clone(), old.values())).collect();
         }
     }
 
     fn note_written(&mut self) {
-        if let Some(Progress::Begun(adoption)) = &self.run.adoption {
-            self.adopting.written = adoption.want.iter().map(|(name, block)| (name.clone(), block.values())).collect();
+        if let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption {
+            self.adopting.written =
+                adoption.desired.iter().map(|(name, block)| (name.clone(), block.values())).collect();
         }
     }
 
     /// Requests the next task, and returns its result once there is one.
-    fn answer(&mut self, backs: bool, observation: &Observation<'_>, out: &mut Out) -> Option<Answer> {
-        if let Some(answer) = out.adopted.take() {
-            self.work = Work::On;
+    fn poll_adoption_task(
+        &mut self,
+        backs: bool,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Option<AdoptionOutcome> {
+        if let Some(answer) = out.adopt_response.take() {
+            self.process = ProcessState::Running;
             return Some(answer);
         }
-        if self.work == Work::On {
-            self.work = Work::Ordered;
+        if self.process == ProcessState::Running {
+            self.process = ProcessState::AwaitingPersistence;
             let task = match self.run.adoption.clone() {
-                None => Task::Begin { until: None },
-                Some(Progress::Wanted { until }) => Task::Begin { until },
-                Some(Progress::Over(adoption)) => Task::Undo(adoption),
-                Some(Progress::Begun(adoption)) if backs && !adoption.undoes => {
-                    self.work = Work::On;
-                    return Some(Answer::Begun(Box::new(adoption.back())));
+                None => AdoptionTask::Plan { until: None },
+                Some(AdoptionState::Requested { until }) => AdoptionTask::Plan { until },
+                Some(AdoptionState::Finished(adoption)) => AdoptionTask::PlanUndo(adoption),
+                Some(AdoptionState::InProgress(adoption)) if backs && !adoption.is_undo => {
+                    self.process = ProcessState::Running;
+                    return Some(AdoptionOutcome::Planned(Box::new(adoption.reversed())));
                 }
-                Some(Progress::Begun(adoption)) => Task::Perform(adoption),
+                Some(AdoptionState::InProgress(adoption)) => AdoptionTask::Perform(adoption),
             };
-            out.template = Some(self.template_order(task, observation));
+            out.adopt_request = Some(self.template_order(task, observation));
         }
         None
     }
 
-    fn template_order(&self, task: Task, observation: &Observation<'_>) -> Order {
+    fn template_order(&self, task: AdoptionTask, observation: &Observation<'_>) -> AdoptionOrder {
         let started = &self.run.started;
-        let values = with_earlier(&started.target, &self.run.baseline_blocks(), &self.earlier);
-        Order {
+        let values = with_earlier(&started.target, &self.run.distinct_baselines(), &self.earlier_values);
+        AdoptionOrder {
             workload: self.workload.clone(),
             uid: started.workload_uid.clone(),
             task,
@@ -310,29 +353,31 @@ impl Rollout {
 
     /// Adds the pods that the adopted template created to the rollback. `adoption` is the undo. A run that
     /// supersedes the adoption restores only the unready ones, which its steps would never select.
-    fn take_born(&mut self, adoption: &Adoption, observation: &Observation<'_>, out: &mut Out) {
-        let is_undone = matches!(&self.run.stage, Stage::RollingBack { keeps: false, .. });
-        let WorkloadSighting::Present(workload) = observation.workload else { return };
+    fn roll_back_new_pods(&mut self, adoption: &Adoption, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let is_undone = matches!(&self.run.stage, Stage::RollingBack { is_abort: false, .. });
+        let ObservedWorkload::Present(workload) = observation.workload else { return };
         let superseding_step = if let Stage::Stepping { step } = self.run.stage { Some(step) } else { None };
         if !is_undone && superseding_step.is_none() {
             return;
         }
         let adopted =
-            adoption.had.iter().map(|(name, had)| (name.clone(), had.values())).collect::<ContainerResources>();
+            adoption.previous.iter().map(|(name, had)| (name.clone(), had.values())).collect::<ContainerResources>();
         let values = if is_undone { &self.run.started.target } else { &adopted };
         let born = observation.pods.values().filter(|pod| {
-            let is_new = !self.run.intents.contains_key(&pod.uid) && workload.owns(pod) && resize::gone(pod).is_none();
-            let is_down = !pod.is_ready() && before(pod, adoption) != pod.desired_of(adoption.want.keys());
-            is_new && carries(&pod.desired_of(values.keys()), values) && (is_undone || is_down)
+            let is_new =
+                !self.run.pods.contains_key(&pod.uid) && workload.owns(pod) && resize::gone_reason(pod).is_none();
+            let is_down =
+                !pod.is_ready() && values_without_adoption(pod, adoption) != pod.desired_of(adoption.desired.keys());
+            is_new && contains_values(&pod.desired_of(values.keys()), values) && (is_undone || is_down)
         });
-        let (mut blocks, mut pods) = (Vec::new(), Vec::new());
+        let (mut baselines, mut pods) = (Vec::new(), Vec::new());
         for pod in born {
-            let before = before(pod, adoption);
-            let baseline = blocks.iter().position(|block| *block == before).unwrap_or_else(|| {
-                blocks.push(before);
-                blocks.len() - 1
+            let before = values_without_adoption(pod, adoption);
+            let baseline = baselines.iter().position(|block| *block == before).unwrap_or_else(|| {
+                baselines.push(before);
+                baselines.len() - 1
             });
-            pods.push(TakenPod {
+            pods.push(SelectedPod {
                 uid: pod.uid.clone(),
                 name: pod.name.clone(),
                 baseline,
@@ -344,49 +389,54 @@ impl Rollout {
         }
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect::<Vec<_>>();
         let step = superseding_step.unwrap_or(self.run.started.policy.steps.shares().len() - 1);
-        self.record(out, Entry::Taken { step, wanted: pods.len(), blocks, pods }, observation.now);
+        self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }, observation.now);
         if !is_undone {
-            self.record(out, Entry::LeftAlone { why: LeftAlone::Skipped, pods: uids.clone() }, observation.now);
+            self.record(
+                out,
+                Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: uids.clone() },
+                observation.now,
+            );
         }
-        self.look_at(uids.into_iter().collect(), observation, out);
+        self.reconcile_pods(uids.into_iter().collect(), observation, out);
     }
 }
 
 /// Whether the pod's resize is in flight, or can start as soon as the pod runs.
-fn is_coming(pod: &Pod) -> bool {
-    matches!(pod.stand, Stand::Due { .. } | Stand::Sent { .. } | Stand::Moving(_))
-        || pod.stand == Stand::Barred { soon: true } && pod.seen.asks != Asks::Target
+fn is_resize_pending(pod: &TrackedRunPod) -> bool {
+    matches!(pod.progress, PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. } | PodProgress::Resizing(_))
+        || pod.progress == PodProgress::Ineligible { temporary: true } && pod.observed.spec != SpecMatches::Target
 }
 
 /// Whether the pod lacks the values and the result does not report that already.
-fn lacks(pod: &Pod) -> bool {
-    let is_reported = matches!(pod.fate, Some(Fate::Foreign | Fate::Skipped)) || pod.is_gone();
+fn lacks_values(pod: &TrackedRunPod) -> bool {
+    let is_reported =
+        matches!(pod.disposition, Some(PodDisposition::Foreign | PodDisposition::Skipped)) || pod.is_gone();
     // A pod that has restarted since the run still has the values.
-    let has_failed = matches!(pod.stand, Stand::Bad(state, _) if state != PodState::Unhealthy);
-    !is_reported && (pod.seen.asks != Asks::Target || is_coming(pod) || has_failed)
+    let has_failed = matches!(pod.progress, PodProgress::Failed(state, _) if state != PodState::Unhealthy);
+    !is_reported && (pod.observed.spec != SpecMatches::Target || is_resize_pending(pod) || has_failed)
 }
 
 /// The values that the pod would have without the adoption that `back` undoes.
-fn before(pod: &PodView, back: &Adoption) -> ContainerResources {
-    let mut before = pod.desired_of(back.want.keys());
+fn values_without_adoption(pod: &PodView, back: &Adoption) -> ContainerResources {
+    let mut before = pod.desired_of(back.desired.keys());
     for (name, block) in &mut before {
         let (old, new) =
-            (back.want[name].values().with_implied_requests(), back.had[name].values().with_implied_requests());
-        for key in Key::ALL.into_iter().filter(|key| old.get(*key) != new.get(*key)) {
+            (back.desired[name].values().with_implied_requests(), back.previous[name].values().with_implied_requests());
+        for key in ResourceKey::ALL.into_iter().filter(|key| old.get(*key) != new.get(*key)) {
             block.set(key, old.get(key));
         }
     }
     before
 }
 
-fn rolls(why: &str) -> Event {
+fn normal_rollout_warning(why: &str) -> Event {
     warning(format!("{why}: a normal rollout replaces the pods"))
 }
 
-fn released(workload: &WorkloadRef, why: &str) -> Event {
+fn forced_release_warning(workload: &WorkloadRef, why: &str) -> Event {
     warning(format!("{workload} was released before the undo finished, so its pods may be replaced: {why}"))
 }
 
-fn unkept(message: &str) -> Event {
+fn not_persisted_warning(message: &str) -> Event {
     warning(format!("the values are not persisted: {message}"))
 }

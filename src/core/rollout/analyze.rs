@@ -8,42 +8,42 @@ use jiff::Timestamp;
 
 use super::cause::Cause;
 use super::event::Event;
-use super::observation::{Measured, Observation};
-use super::outcome::Stop;
-use super::pod::{Pod, Stand};
-use super::step::{Out, Rollout, warning};
+use super::observation::{CompletedQuery, Observation};
+use super::outcome::StopReason;
+use super::pod::{PodProgress, TrackedRunPod};
+use super::step::{PendingOutput, Rollout, warning};
 use super::values::expected_restarts;
 use super::waiting::{WaitReason, WaitingOn};
 use crate::core::analysis::compare::Fails;
 use crate::core::analysis::evaluator::{Evaluator, evaluators};
-use crate::core::analysis::expected::{Canary, Expected};
-use crate::core::analysis::gate::{self, Gate, Server};
-use crate::core::analysis::look::{Answers, Look};
-use crate::core::analysis::looks::{self, AnalysisState, Decision, Waiting, questions};
-use crate::core::analysis::policy::{AnalysisPolicy, ControlChoice, OnInconclusive};
-use crate::core::analysis::selector::{Selector, Whose};
-use crate::core::journal::{Entry, Fate, Run};
+use crate::core::analysis::expected::{CanaryPod, ExpectedPods};
+use crate::core::analysis::gate::{self, ServerTiming, SettleGate};
+use crate::core::analysis::look::{EvaluatorResults, Measurement};
+use crate::core::analysis::looks::{self, AnalysisDecision, AnalysisState, AnalysisWait, build_queries};
+use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, OnInconclusive};
+use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::journal::{Entry, PodDisposition, Run};
 use crate::core::pod::PodUid;
 
 /// Maximum pods listed in a failure message.
-const NAMED: usize = 3;
+const MAX_PODS: usize = 3;
 
 /// In-memory analysis state.
 #[derive(Clone, Debug)]
-pub(super) struct Progress {
+pub(super) struct AnalysisProgress {
     /// The recorded state, plus the repeated measurements that were not recorded.
     state: AnalysisState,
     /// Evaluation time of the queries in flight.
-    asked: Option<Timestamp>,
+    in_flight: Option<Timestamp>,
 }
 
 /// The effect of the analysis on the step.
-pub(super) enum Next {
+pub(super) enum AnalysisStep {
     Wait,
     Pass,
     Fail(Cause),
     /// Stop and let the user decide.
-    Hold(Stop),
+    Hold(StopReason),
 }
 
 pub(super) fn started(run: &Run, step: usize) -> Event {
@@ -52,25 +52,30 @@ pub(super) fn started(run: &Run, step: usize) -> Event {
 }
 
 /// Applies query results, starts the next round when it is due, and concludes when there is a decision.
-pub(super) fn advance(rollout: &mut Rollout, step: usize, observation: &Observation<'_>, out: &mut Out) -> Next {
+pub(super) fn advance(
+    rollout: &mut Rollout,
+    step: usize,
+    observation: &Observation<'_>,
+    out: &mut PendingOutput,
+) -> AnalysisStep {
     let policy = rollout.run.started.policy.analysis.clone();
     let evaluators = evaluators(&policy);
-    take_in(rollout, step, &evaluators, observation, out);
+    apply_results(rollout, step, &evaluators, observation, out);
     let mut progress = progress(rollout, observation.now);
-    if progress.asked.is_some() {
-        return Next::Wait;
+    if progress.in_flight.is_some() {
+        return AnalysisStep::Wait;
     }
     match next(rollout, &progress.state, &policy, &evaluators, observation) {
-        looks::Next::Wait { .. } => Next::Wait,
-        looks::Next::Ask(asked) => {
-            let before = rollout.run.former.is_empty().then_some(rollout.run.at);
+        looks::AnalysisAction::Wait { .. } => AnalysisStep::Wait,
+        looks::AnalysisAction::Query(asked) => {
+            let before = rollout.run.superseded_targets.is_empty().then_some(rollout.run.at);
             let selector = selector(&rollout.workload, &policy);
-            out.questions = Some(questions(&evaluators, &asked, &selector, observation.now, before));
-            progress.asked = Some(observation.now);
+            out.queries = Some(build_queries(&evaluators, &asked, &selector, observation.now, before));
+            progress.in_flight = Some(observation.now);
             rollout.analysis = Some(progress);
-            Next::Wait
+            AnalysisStep::Wait
         }
-        looks::Next::Conclude(decision) => {
+        looks::AnalysisAction::Conclude(decision) => {
             let next = conclude(&progress, decision, out);
             rollout.analysis = None;
             next
@@ -83,69 +88,77 @@ pub(super) fn waiting(rollout: &Rollout, began: Timestamp, observation: &Observa
     let policy = &rollout.run.started.policy.analysis;
     let progress = progress(rollout, observation.now);
     let since = progress.state.last_at.unwrap_or(began);
-    if let Some(since) = progress.asked {
+    if let Some(since) = progress.in_flight {
         return Some(WaitingOn { reason: WaitReason::Metrics, since, until: None });
     }
     match next(rollout, &progress.state, policy, &evaluators(policy), observation) {
-        looks::Next::Wait { until, why } => Some(WaitingOn { reason: reason(why), since, until }),
-        looks::Next::Ask(_) => Some(WaitingOn { reason: WaitReason::Metrics, since: observation.now, until: None }),
-        looks::Next::Conclude(_) => None,
+        looks::AnalysisAction::Wait { until, why } => Some(WaitingOn { reason: reason(why), since, until }),
+        looks::AnalysisAction::Query(_) => {
+            Some(WaitingOn { reason: WaitReason::Metrics, since: observation.now, until: None })
+        }
+        looks::AnalysisAction::Conclude(_) => None,
     }
 }
 
-fn progress(rollout: &Rollout, now: Timestamp) -> Progress {
+fn progress(rollout: &Rollout, now: Timestamp) -> AnalysisProgress {
     let recorded = || rollout.run.analysis.clone().unwrap_or_else(|| AnalysisState::new(now));
-    rollout.analysis.clone().unwrap_or_else(|| Progress { state: recorded(), asked: None })
+    rollout.analysis.clone().unwrap_or_else(|| AnalysisProgress { state: recorded(), in_flight: None })
 }
 
 /// Judges the results of the round in flight. Results of any other round are stale and ignored.
-fn take_in(
+fn apply_results(
     rollout: &mut Rollout,
     step: usize,
     evaluators: &[Box<dyn Evaluator>],
     observation: &Observation<'_>,
-    out: &mut Out,
+    out: &mut PendingOutput,
 ) {
     let Some(measured) = &observation.measured else { return };
     let mut progress = progress(rollout, observation.now);
-    let Some(asked) = progress.asked else { return };
-    if !measured.iter().any(|one| !one.question.past && one.question.at == asked) {
+    let Some(asked) = progress.in_flight else { return };
+    if !measured.iter().any(|one| !one.query.is_baseline && one.query.at == asked) {
         return;
     }
-    progress.asked = None;
-    let looks = looks(rollout, measured, evaluators, observation);
-    let news = looks.iter().filter(|look| progress.state.is_news(look)).map(Look::for_record).collect::<Vec<_>>();
-    progress.state.looked(&rollout.run.started.policy.analysis, evaluators, looks.clone());
+    progress.in_flight = None;
+    let measurements = measurements_from(rollout, measured, evaluators, observation);
+    let news = measurements
+        .iter()
+        .filter(|look| progress.state.should_record(look))
+        .map(Measurement::for_record)
+        .collect::<Vec<_>>();
+    progress.state.apply_round(&rollout.run.started.policy.analysis, evaluators, measurements.clone());
     if !news.is_empty() {
-        rollout.record(out, Entry::Looked { step, looks: news }, observation.now);
+        rollout.record(out, Entry::Measured { step, measurements: news }, observation.now);
     }
-    out.events.extend(looks.into_iter().map(|look| Event::Looked { step, look: Box::new(look) }));
+    out.events.extend(measurements.into_iter().map(|look| Event::Measured { step, measurement: Box::new(look) }));
     rollout.analysis = Some(progress);
 }
 
-fn looks(
+fn measurements_from(
     rollout: &Rollout,
-    measured: &[Measured],
+    measured: &[CompletedQuery],
     evaluators: &[Box<dyn Evaluator>],
     observation: &Observation<'_>,
-) -> Vec<Look> {
+) -> Vec<Measurement> {
     let policy = &rollout.run.started.policy.analysis;
     let expected = expected(rollout, observation);
     let server = server(&rollout.run);
     let look = |evaluator: &dyn Evaluator| {
         let name = evaluator.name();
-        let of = |past: bool| measured.iter().find(|one| one.question.evaluator == name && one.question.past == past);
+        let of = |baseline: bool| {
+            measured.iter().find(|one| one.query.evaluator == name && one.query.is_baseline == baseline)
+        };
         let now = of(false)?;
         // A failed baseline query is an error, because judging without the baseline would change the comparison.
-        let failed = [Some(now), of(true)].into_iter().flatten().find_map(|one| one.answer.as_ref().err());
-        let look = match (&now.answer, failed) {
+        let failed = [Some(now), of(true)].into_iter().flatten().find_map(|one| one.response.as_ref().err());
+        let look = match (&now.response, failed) {
             (Ok(answer), None) => {
-                let past = of(true).and_then(|one| Some((one.question.at, one.answer.as_ref().ok()?)));
-                let answers = Answers { now: answer, past };
-                Look::new(policy, evaluator, &now.question, &expected, answers, &server)
+                let baseline = of(true).and_then(|one| Some((one.query.at, one.response.as_ref().ok()?)));
+                let answers = EvaluatorResults { current: answer, baseline };
+                Measurement::new(policy, evaluator, &now.query, &expected, answers, &server)
             }
             (Err(failed), _) | (Ok(_), Some(failed)) => {
-                Look::error(policy, evaluator, &now.question, failed.message.clone(), failed.lasting)
+                Measurement::error(policy, evaluator, &now.query, failed.message.clone(), failed.is_permanent)
             }
         };
         Some(look)
@@ -153,31 +166,31 @@ fn looks(
     evaluators.iter().filter_map(|evaluator| look(&**evaluator)).collect()
 }
 
-fn conclude(progress: &Progress, decision: Decision, out: &mut Out) -> Next {
+fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut PendingOutput) -> AnalysisStep {
     match decision {
-        Decision::Pass { skipped } => {
+        AnalysisDecision::Pass { skipped } => {
             let unused =
                 |evaluator| warning(format!("{evaluator} does not apply to any pod of this step and was skipped"));
             out.events.extend(skipped.into_iter().map(unused));
-            Next::Pass
+            AnalysisStep::Pass
         }
-        Decision::Fail { evaluator } => Next::Fail(failure(progress, evaluator)),
-        Decision::Inconclusive { evaluator, why, action } => match action {
+        AnalysisDecision::Fail { evaluator } => AnalysisStep::Fail(failure(progress, evaluator)),
+        AnalysisDecision::Inconclusive { evaluator, why, action } => match action {
             OnInconclusive::Continue => {
                 out.events.push(warning(format!("{evaluator} was inconclusive ({why}); --on-inconclusive=continue")));
-                Next::Pass
+                AnalysisStep::Pass
             }
-            OnInconclusive::Rollback => Next::Fail(Cause::Inconclusive { evaluator, message: why }),
-            OnInconclusive::Hold => Next::Hold(Stop::Inconclusive { evaluator, message: why }),
+            OnInconclusive::Rollback => AnalysisStep::Fail(Cause::Inconclusive { evaluator, message: why }),
+            OnInconclusive::Hold => AnalysisStep::Hold(StopReason::Inconclusive { evaluator, message: why }),
         },
     }
 }
 
-fn failure(progress: &Progress, evaluator: String) -> Cause {
-    let look = progress.state.looks.iter().rev().find(|look| look.evaluator == evaluator);
+fn failure(progress: &AnalysisProgress, evaluator: String) -> Cause {
+    let measurement = progress.state.measurements.iter().rev().find(|measurement| measurement.evaluator == evaluator);
     let seen = progress.state.progress.get(&evaluator).map(|progress| progress.failed.clone()).unwrap_or_default();
-    let message = look.map(sentence).unwrap_or_default();
-    let query = look.map(|look| look.query.clone()).unwrap_or_default();
+    let message = measurement.map(failure_message).unwrap_or_default();
+    let query = measurement.map(|measurement| measurement.query.clone()).unwrap_or_default();
     Cause::Analysis { evaluator, message, query, seen }
 }
 
@@ -187,28 +200,36 @@ fn next(
     policy: &AnalysisPolicy,
     evaluators: &[Box<dyn Evaluator>],
     observation: &Observation<'_>,
-) -> looks::Next {
+) -> looks::AnalysisAction {
     let server = server(&rollout.run);
     let targeted = targeted(&rollout.run);
-    let pods = taken(rollout).filter_map(|(uid, pod)| {
+    let pods = selected_pods(rollout).filter_map(|(uid, pod)| {
         let view = observation.pods.get(uid)?;
         let at_target = at_target_since(rollout, uid, pod, observation);
-        Some((view.name.clone(), gate::settled(view, &targeted, at_target)))
+        Some((view.name.clone(), gate::settled_since(view, &targeted, at_target)))
     });
-    let gate = Gate::new(pods, gate::length(policy, &server));
+    let gate = SettleGate::new(pods, gate::settle_time(policy, &server));
     state.next(policy, evaluators, &server, &gate, observation.now)
 }
 
 /// The run's selected pods that still exist.
-fn taken(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &Pod)> {
-    rollout.pods.iter().filter(|(_, pod)| matches!(pod.fate, Some(Fate::Taken { .. })) && !pod.is_gone())
+fn selected_pods(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
+    rollout
+        .pods
+        .iter()
+        .filter(|(_, pod)| matches!(pod.disposition, Some(PodDisposition::Selected { .. })) && !pod.is_gone())
 }
 
 /// Since when the pod has been at target. An earlier recorded time counts if the pod's generation has not changed.
-fn at_target_since(rollout: &Rollout, uid: &PodUid, pod: &Pod, observation: &Observation<'_>) -> Option<Timestamp> {
-    let Stand::There { .. } = pod.stand else { return None };
-    let (seen, generation) = (observation.wall(pod.since), observation.pods.get(uid)?.generation);
-    let recorded = rollout.run.intents.get(uid)?.settled.filter(|(_, known)| *known == generation);
+fn at_target_since(
+    rollout: &Rollout,
+    uid: &PodUid,
+    pod: &TrackedRunPod,
+    observation: &Observation<'_>,
+) -> Option<Timestamp> {
+    let PodProgress::AtTarget { .. } = pod.progress else { return None };
+    let (seen, generation) = (observation.wall_time(pod.since), observation.pods.get(uid)?.generation);
+    let recorded = rollout.run.pods.get(uid)?.settled.filter(|(_, known)| *known == generation);
     Some(recorded.map_or(seen, |(at, _)| at.min(seen)))
 }
 
@@ -216,59 +237,62 @@ fn targeted(run: &Run) -> BTreeSet<Box<str>> {
     run.started.target.keys().map(|name| name.as_str().into()).collect()
 }
 
-fn server(run: &Run) -> Server {
-    run.started.metrics.unwrap_or(Server { interval: Duration::ZERO, skew: Duration::ZERO })
+fn server(run: &Run) -> ServerTiming {
+    run.started.metrics.unwrap_or(ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO })
 }
 
-fn expected(rollout: &Rollout, observation: &Observation<'_>) -> Expected {
-    let explained = taken(rollout).filter_map(|(uid, _)| {
-        let (intent, view) = (rollout.run.intents.get(uid)?, observation.pods.get(uid)?);
+fn expected(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPods {
+    let resize_restarts = selected_pods(rollout).filter_map(|(uid, _)| {
+        let (intent, view) = (rollout.run.pods.get(uid)?, observation.pods.get(uid)?);
         Some((uid, intent, expected_restarts(&rollout.run, intent, view)))
     });
-    let explained = explained.collect::<Vec<_>>();
-    let canary = explained
-        .iter()
-        .map(|(uid, intent, explained)| (*uid, Canary { name: &intent.name, before: &intent.restarts, explained }));
+    let resize_restarts = resize_restarts.collect::<Vec<_>>();
+    let canary = resize_restarts.iter().map(|(uid, intent, resize_restarts)| {
+        (*uid, CanaryPod { name: &intent.name, restarts_before: &intent.restarts, resize_restarts })
+    });
     let canary = canary.collect::<BTreeMap<_, _>>();
     let control = match rollout.run.started.policy.analysis.control {
         // Pods resized by a superseded run are not in the control group.
-        ControlChoice::Auto => {
-            let free = rollout.pods.iter().filter(|(_, pod)| pod.stand == Stand::Free && pod.fate.is_none());
+        ControlMode::Auto => {
+            let free = rollout
+                .pods
+                .iter()
+                .filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.disposition.is_none());
             free.map(|(uid, _)| uid).collect::<BTreeSet<_>>()
         }
-        ControlChoice::None => BTreeSet::new(),
+        ControlMode::None => BTreeSet::new(),
     };
-    Expected::new(&rollout.workload, &targeted(&rollout.run), &canary, &control, observation.pods)
+    ExpectedPods::new(&rollout.workload, &targeted(&rollout.run), &canary, &control, observation.pods)
 }
 
-fn selector<'a>(workload: &'a crate::core::workload::WorkloadRef, policy: &'a AnalysisPolicy) -> Selector<'a> {
-    Selector { whose: Whose::Workload(workload), source: &policy.prometheus, lookback: policy.lookback }
+fn selector<'a>(workload: &'a crate::core::workload::WorkloadRef, policy: &'a AnalysisPolicy) -> SeriesSelector<'a> {
+    SeriesSelector { scope: SelectorScope::Workload(workload), source: &policy.prometheus, lookback: policy.lookback }
 }
 
 /// The failure message: the failing pods with their values and cutoffs.
-fn sentence(look: &Look) -> String {
-    let failing = look.pods.iter().filter(|pod| pod.fails == Fails::Yes).collect::<Vec<_>>();
-    let mut out = format!("{} of {} pods failed", look.canary.failing, look.canary.pods);
-    for (i, pod) in failing.iter().take(NAMED).enumerate() {
+fn failure_message(measurement: &Measurement) -> String {
+    let failing = measurement.pods.iter().filter(|pod| pod.fails == Fails::Yes).collect::<Vec<_>>();
+    let mut out = format!("{} of {} pods failed", measurement.canary.failing, measurement.canary.pods);
+    for (i, pod) in failing.iter().take(MAX_PODS).enumerate() {
         let _ = write!(out, "{} {} {}", if i == 0 { ":" } else { "," }, pod.sample.name, pod.sample.state);
-        if let Some(line) = pod.line {
+        if let Some(line) = pod.cutoff {
             let _ = write!(out, " (cutoff {line:.2})");
         }
     }
-    if failing.len() > NAMED {
+    if failing.len() > MAX_PODS {
         out.push_str(", …");
     }
-    if let Some(mean) = look.control.mean {
+    if let Some(mean) = measurement.control.mean {
         let _ = write!(out, "; control group {mean:.2}");
     }
     out
 }
 
-fn reason(why: Waiting) -> WaitReason {
+fn reason(why: AnalysisWait) -> WaitReason {
     match why {
-        Waiting::Gate { pod } => WaitReason::Settling { pod: pod.unwrap_or_default() },
-        Waiting::SecondLook { evaluator } => WaitReason::SecondLook { evaluator },
-        Waiting::AnotherLook { evaluator, why } => WaitReason::AnotherLook { evaluator, message: why },
-        Waiting::Retry { errors, message } => WaitReason::MetricsAgain { errors, message },
+        AnalysisWait::Gate { pod } => WaitReason::Settling { pod: pod.unwrap_or_default() },
+        AnalysisWait::Confirmation { evaluator } => WaitReason::SecondMeasurement { evaluator },
+        AnalysisWait::Remeasure { evaluator, why } => WaitReason::RepeatMeasurement { evaluator, message: why },
+        AnalysisWait::Retry { errors, message } => WaitReason::MetricsRetry { errors, message },
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::core::node_words::{brief, resize_error};
+use crate::core::node_words::{resize_error, shorten_capacity_error};
 use crate::core::policy::duration_text;
 use crate::core::startup::StartupFailure;
 
@@ -75,45 +75,48 @@ pub enum Cause {
     /// The startup check did not pass, for a reason unrelated to the values.
     StartupInconclusive { message: String },
     /// No pod is left to resize or to validate the change on. The message has details, if there are any.
-    NothingLeft {
+    #[serde(rename = "NothingLeft")]
+    NoPodsLeft {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         message: String,
     },
     /// The scheduler preempted these pods (`namespace/name`) for the resize.
-    Displaces { pods: Vec<String> },
+    #[serde(rename = "Displaces")]
+    Preempted { pods: Vec<String> },
     /// The workload was deleted, or deleted and recreated.
     WorkloadGone { message: String },
     /// A user ran `rollback`.
-    Asked { by: String },
+    #[serde(rename = "Asked")]
+    Requested { by: String },
 }
 
 impl Cause {
     /// Whether the pod has exclusive CPUs or memory (static CPU or memory manager policy), which rules out in-place
     /// resize.
-    pub fn is_pinned(&self) -> bool {
+    pub fn is_static_policy(&self) -> bool {
         matches!(self, Self::Infeasible { message, .. } if message.contains("Manager policy \"static\""))
     }
 
     /// Whether the revision is added to the deny-list: only if the values themselves caused the failure.
-    pub const fn denies(&self) -> bool {
+    pub const fn denies_revision(&self) -> bool {
         !matches!(
             self,
             Self::Inconclusive { .. }
                 | Self::StartupInconclusive { .. }
                 | Self::NamespaceLimit { .. }
                 | Self::NotSent { .. }
-                | Self::NothingLeft { .. }
-                | Self::Displaces { .. }
+                | Self::NoPodsLeft { .. }
+                | Self::Preempted { .. }
                 | Self::WorkloadGone { .. }
-                | Self::Asked { .. }
+                | Self::Requested { .. }
         )
     }
 
     /// Whether the cause is insufficient node capacity.
-    pub const fn is_want_of_room(&self) -> bool {
+    pub const fn is_insufficient_capacity(&self) -> bool {
         matches!(
             self,
-            Self::Infeasible { .. } | Self::DeferredTooLong { .. } | Self::NotReplaced { .. } | Self::Displaces { .. }
+            Self::Infeasible { .. } | Self::DeferredTooLong { .. } | Self::NotReplaced { .. } | Self::Preempted { .. }
         )
     }
 
@@ -138,7 +141,7 @@ impl Cause {
     }
 
     /// The kubelet's or API server's message, shown next to the pod name.
-    pub fn words(&self) -> String {
+    pub fn message(&self) -> String {
         if let Self::Infeasible { message, .. }
         | Self::DeferredTooLong { message, .. }
         | Self::ResizeFailed { message, .. }
@@ -159,9 +162,11 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let long = |d: &Duration| humantime::format_duration(Duration::from_secs(d.as_secs())).to_string();
         match self {
-            Self::Infeasible { pod, message } => write!(f, "pod {pod}: Infeasible on its node: {}", brief(message)),
+            Self::Infeasible { pod, message } => {
+                write!(f, "pod {pod}: Infeasible on its node: {}", shorten_capacity_error(message))
+            }
             Self::DeferredTooLong { pod, message, waited } => {
-                write!(f, "pod {pod}: still Deferred after {}: {}", long(waited), brief(message))
+                write!(f, "pod {pod}: still Deferred after {}: {}", long(waited), shorten_capacity_error(message))
             }
             Self::NotReplaced { pod, message, waited } => write!(f, "pod {pod}: {message} after {}", long(waited)),
             Self::ResizeFailed { pod, message } => write!(f, "pod {pod}: the resize failed: {}", resize_error(message)),
@@ -189,11 +194,11 @@ impl fmt::Display for Cause {
             Self::Inconclusive { evaluator, message } => write!(f, "{evaluator} was inconclusive: {message}"),
             Self::StartupFailed(failure) => write!(f, "startup check failed: {failure}"),
             Self::StartupInconclusive { message } => write!(f, "startup check inconclusive: {message}"),
-            Self::NothingLeft { message } if message.is_empty() => write!(f, "no eligible pod is left to resize"),
-            Self::NothingLeft { message } => f.write_str(message),
-            Self::Displaces { pods } => write!(f, "the scheduler preempted other pods: {}", pods.join(", ")),
+            Self::NoPodsLeft { message } if message.is_empty() => write!(f, "no eligible pod is left to resize"),
+            Self::NoPodsLeft { message } => f.write_str(message),
+            Self::Preempted { pods } => write!(f, "the scheduler preempted other pods: {}", pods.join(", ")),
             Self::WorkloadGone { message } => write!(f, "{message}"),
-            Self::Asked { by } => write!(f, "rollback requested by {by}"),
+            Self::Requested { by } => write!(f, "rollback requested by {by}"),
         }
     }
 }

@@ -6,35 +6,35 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::pod::{Asks, Pod, Stand};
-use super::sum::Sum;
+use super::pod::{PodProgress, SpecMatches, TrackedRunPod};
+use super::sum::PodCounts;
 use crate::core::health;
-use crate::core::journal::{Entry, Fate, Run, TakenPod};
+use crate::core::journal::{Entry, PodDisposition, Run, SelectedPod};
 use crate::core::pod::{ContainerView, PodUid, PodView};
 use crate::core::resize;
-use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::selection::stable_order;
 use crate::core::share::Share;
 
 /// The pod slots of a step.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Places {
+pub(super) struct StepSlots {
     /// Pods to have touched by the end of the step, including earlier steps.
     pub wanted: usize,
     /// Pods to select now.
     pub missing: usize,
     /// The step has lost more pods than it may substitute.
-    pub keeps_losing: bool,
+    pub too_many_lost: bool,
 }
 
-impl Places {
-    pub(super) fn of(run: &Run, step: usize, sum: &Sum) -> Self {
+impl StepSlots {
+    pub(super) fn of(run: &Run, step: usize, sum: &PodCounts) -> Self {
         let eligible = sum.eligible();
         let wanted = share(run, step).of(eligible);
         // If the step covers all pods, stopping would spare none. Pods removed by a scale-down do not count as lost.
         let covers_all = wanted == eligible || eligible + sum.reverted < run.started.eligible;
-        let keeps_losing = !covers_all && sum.lost > wanted;
-        Self { wanted, missing: wanted.saturating_sub(sum.touched()), keeps_losing }
+        let too_many_lost = !covers_all && sum.lost > wanted;
+        Self { wanted, missing: wanted.saturating_sub(sum.touched()), too_many_lost }
     }
 }
 
@@ -44,53 +44,57 @@ pub(super) fn share(run: &Run, step: usize) -> Share {
 }
 
 /// Whether the last step covers every pod, including pods created later.
-pub(super) fn takes_all(run: &Run, sum: &Sum) -> bool {
+pub(super) fn covers_all_pods(run: &Run, sum: &PodCounts) -> bool {
     share(run, usize::MAX).of(sum.eligible() + 1) > sum.eligible()
 }
 
 /// The next pods to select: replacements of evicted pods, then pods touched by a superseded run, then pods of the
 /// newest template, each in StableHash order. This disrupts the fewest pods and is the same on every machine.
-pub(super) fn next(run: &Run, pods: &BTreeMap<PodUid, Pod>, count: usize) -> Vec<PodUid> {
-    let free = pods.iter().filter(|(_, pod)| pod.stand == Stand::Free).map(|(uid, _)| uid);
+pub(super) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, count: usize) -> Vec<PodUid> {
+    let free = pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible).map(|(uid, _)| uid);
     let mut order = stable_order(&run.started.workload_uid, free);
-    let evicted = run.intents.values().any(|intent| intent.fate == Fate::Evicted);
+    let evicted = run.pods.values().any(|intent| intent.disposition == PodDisposition::Evicted);
     order.sort_by_key(|uid| {
         let pod = &pods[uid];
-        (evicted && pod.seen.asks != Asks::Target, pod.fate != Some(Fate::Released), pod.seen.older)
+        (
+            evicted && pod.observed.spec != SpecMatches::Target,
+            pod.disposition != Some(PodDisposition::Superseded),
+            pod.observed.old_template,
+        )
     });
     order.truncate(count);
     order
 }
 
 /// The entry that records the newly selected pods and their baselines, and the pod names.
-pub(super) fn taken(
+pub(super) fn selection_entry(
     run: &Run,
     step: usize,
     wanted: usize,
     uids: &[PodUid],
     views: &BTreeMap<PodUid, PodView>,
 ) -> (Entry, Vec<Box<str>>) {
-    let mut blocks = Vec::new();
+    let mut baselines = Vec::new();
     let mut index = BTreeMap::<Arc<ContainerResources>, usize>::new();
     let mut pods = Vec::with_capacity(uids.len());
     for view in uids.iter().filter_map(|uid| views.get(uid)) {
         let baseline = Arc::new(baseline(run, view));
         let at = *index.entry(baseline).or_insert_with_key(|block| {
-            blocks.push((**block).clone());
-            blocks.len() - 1
+            baselines.push((**block).clone());
+            baselines.len() - 1
         });
         let restarts = health::restarts(view);
-        pods.push(TakenPod { uid: view.uid.clone(), name: view.name.clone(), baseline: at, restarts });
+        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: at, restarts });
     }
     let names = pods.iter().map(|pod| pod.name.clone()).collect();
-    (Entry::Taken { step, wanted, blocks, pods }, names)
+    (Entry::PodsSelected { step, wanted, baselines, pods }, names)
 }
 
 /// The container's effective resources. A CPU decrease always succeeds unless the whole resize is pending, so a startup
 /// boost that was just reverted is not part of the baseline.
-fn had(view: &PodView, container: &ContainerView) -> Resources {
-    let mut had = resize::given(container);
-    for key in [Key::RequestsCpu, Key::LimitsCpu] {
+fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
+    let mut had = resize::applied_resources(container);
+    for key in [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu] {
         let requested = container.desired.get(key);
         if view.resize_pending.is_none() && requested.is_some() && requested < had.get(key) {
             had.set(key, requested);
@@ -102,9 +106,9 @@ fn had(view: &PodView, container: &ContainerView) -> Resources {
 /// The pod's resources before this run, excluding values that were requested but never applied. A pod of a superseded
 /// run keeps that run's baseline, extended by the containers that only this run changes.
 fn baseline(run: &Run, view: &PodView) -> ContainerResources {
-    let has = |name: &String| Some((name.clone(), had(view, view.containers.get(name.as_str())?)));
+    let has = |name: &String| Some((name.clone(), effective_resources(view, view.containers.get(name.as_str())?)));
     let mut baseline = run.started.target.keys().filter_map(has).collect::<ContainerResources>();
-    if let Some(earlier) = run.intents.get(&view.uid) {
+    if let Some(earlier) = run.pods.get(&view.uid) {
         baseline.extend(earlier.baseline.iter().map(|(name, block)| (name.clone(), *block)));
     }
     baseline
@@ -137,6 +141,6 @@ mod tests {
         let container = pod.containers.get_mut("app").unwrap();
         (container.desired, container.allocated, container.actual) = (spec, Some(has.requests), Some(has));
         let container = &pod.containers["app"];
-        assert_eq!(had(&pod, container), want);
+        assert_eq!(effective_resources(&pod, container), want);
     }
 }

@@ -2,11 +2,11 @@
 //! other effect runs until that write has succeeded.
 
 use crate::core::adopt;
-use crate::core::analysis::evaluator::Question;
+use crate::core::analysis::evaluator::QuerySet;
 use crate::core::eviction::objects::Target;
 use crate::core::journal::Entry;
 use crate::core::own;
-use crate::core::persist::Order;
+use crate::core::persist::PersistRequest;
 use crate::core::pod::{ContainerRole, ContainerView, PodUid, PodView};
 use crate::core::resources::{ContainerResources, Resources};
 use crate::core::startup::trial;
@@ -22,13 +22,13 @@ pub enum Effect {
     /// Evict the pod, honoring its responders and PDBs. Completion is observed through the pod watch.
     Evict(Target),
     /// Run these Prometheus queries; the results return as one batch.
-    Ask(Vec<Question>),
+    QueryMetrics(Vec<QuerySet>),
     /// Install the admission policies that persist the values, and verify that they take effect.
-    Keep(Box<Order>),
+    Persist(Box<PersistRequest>),
     /// Read or update the pod template without replacing pods.
-    Adopt(Box<adopt::Order>),
+    Adopt(Box<adopt::AdoptionOrder>),
     /// Stop waiting for an external deploy to apply the manifest.
-    LetGo,
+    StopAwaitingDeploy,
     /// Create, read or delete a pod of the startup check.
     Startup(Box<trial::Request>),
 }
@@ -39,8 +39,8 @@ pub struct Resize {
     pub name: Box<str>,
     /// Only the keys that differ from the pod's current spec.
     pub changes: ContainerResources,
-    /// The matching pod-level resources, see [`own`].
-    pub own: Resources,
+    /// The matching pod-level resources, see [`pod_level`].
+    pub pod_level: Resources,
     /// The changed `containers`, in spec order. The API server reorders containers to match a strategic merge patch and
     /// then returns 422 `containers may not be renamed or reordered on resize`.
     pub regular: Vec<String>,
@@ -74,9 +74,10 @@ impl Resize {
             container.desired.overlaid(&changes).with_implied_requests()
         };
         let expected = view.containers.iter().map(|(name, container)| (name.to_string(), after(name, container)));
-        let (expected, own) = (expected.collect(), own::after(view, template, after).changes_from(&view.own));
+        let (expected, pod_level) =
+            (expected.collect(), own::after(view, template, after).changes_from(&view.pod_level));
         let (uid, name, generation) = (view.uid.clone(), view.name.clone(), view.generation);
-        Self { uid, name, changes, own, regular, sidecars, expected, generation, restarts: false }
+        Self { uid, name, changes, pod_level, regular, sidecars, expected, generation, restarts: false }
     }
 }
 

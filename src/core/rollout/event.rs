@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::cause::Cause;
 use super::outcome::RunResult;
 use super::waiting::WaitingOn;
-use crate::core::analysis::look::Look;
+use crate::core::analysis::look::Measurement;
 use crate::core::policy::duration_text;
 use crate::core::resources::ContainerResources;
 use crate::core::revision::Revision;
@@ -21,7 +21,7 @@ use crate::core::workload::WorkloadRef;
 /// An event with the time it was observed.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Stamped {
+pub struct TimestampedEvent {
     pub at: Timestamp,
     #[serde(flatten)]
     pub event: Event,
@@ -57,9 +57,11 @@ pub enum Event {
         evaluators: Vec<String>,
     },
     /// One measurement by one evaluator.
-    Looked {
+    #[serde(rename = "Looked")]
+    Measured {
         step: usize,
-        look: Box<Look>,
+        #[serde(rename = "look")]
+        measurement: Box<Measurement>,
     },
     StepPassed {
         step: usize,
@@ -103,22 +105,27 @@ pub struct Started {
     /// Resumed from the record of an earlier process.
     pub resumed: bool,
     /// This process performs a new or resumed rollback.
-    pub undoes: bool,
+    #[serde(rename = "undoes")]
+    pub is_rollback: bool,
     /// The run that this one supersedes.
     pub supersedes: Option<u32>,
     pub steps: Vec<Share>,
     /// The minimum duration of a step.
     #[serde(with = "duration_text")]
-    pub step_takes: Duration,
+    #[serde(rename = "stepTakes")]
+    pub min_step_duration: Duration,
     /// Progress of the steps that began before a resume. No step events are replayed for them.
-    pub begun: Vec<BegunStep>,
+    #[serde(rename = "begun")]
+    pub resumed_steps: Vec<ResumedStep>,
     pub eligible: usize,
     /// Ineligible pods, with the reason.
-    pub refused: Vec<RefusedPod>,
+    #[serde(rename = "refused")]
+    pub ineligible: Vec<IneligiblePod>,
     /// The recommendation.
     pub target: ContainerResources,
     /// The distinct baselines, most frequent first.
-    pub before: Vec<ContainerResources>,
+    #[serde(rename = "before")]
+    pub baselines: Vec<ContainerResources>,
     /// The pod template's resources.
     pub template: ContainerResources,
 }
@@ -126,7 +133,7 @@ pub struct Started {
 /// A step that an earlier process worked on.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct BegunStep {
+pub struct ResumedStep {
     /// Pods at target at the end of the step; 0 if it has not reached its target.
     pub pods: usize,
     pub passed: bool,
@@ -134,7 +141,7 @@ pub struct BegunStep {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct RefusedPod {
+pub struct IneligiblePod {
     pub name: Box<str>,
     /// A stable kebab-case code.
     pub code: &'static str,

@@ -3,25 +3,25 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::pod::{ContainerEnd, ContainerState, ContainerView};
+use crate::core::pod::{ContainerState, ContainerTermination, ContainerView};
 
-fn world(pods: usize, steps: &str, target: &str, minor: u32) -> World {
+fn world(pods: usize, steps: &str, target: &str, minor: u32) -> FakeCluster {
     let policy = Policy { steps: steps.parse().unwrap(), min_ready: Duration::ZERO, ..Policy::default() };
-    let mut world = World::new(pods, policy.clone());
+    let mut world = FakeCluster::new(pods, policy.clone());
     world.appends.clear();
     world.start(1, containers(&[("app", target)]), policy, None);
     world.process = Some(Rollout::new(workload(), world.record().run.unwrap(), minor));
     world
 }
 
-impl World {
+impl FakeCluster {
     /// Reconciles once a second, with kubelets that apply every resize.
     fn run_for(&mut self, seconds: u64) {
         for _ in 0..seconds {
             if self.conclusion.is_none() {
-                self.look(None);
+                self.reconcile(None);
                 (0..self.pods.len()).for_each(|n| self.kubelet(n));
-                self.pass(Duration::from_secs(1));
+                self.advance(Duration::from_secs(1));
             }
         }
     }
@@ -53,8 +53,8 @@ impl World {
     fn failure(&mut self) -> Option<Cause> {
         self.run_for(200);
         match self.conclusion.clone() {
-            Some(Conclusion::Ended(Ending::ValidatedWithoutPersistence)) => None,
-            Some(Conclusion::Ended(Ending::RolledBack { cause })) => Some(cause),
+            Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)) => None,
+            Some(Conclusion::Ended(RunOutcome::RolledBack { cause })) => Some(cause),
             other => panic!("{other:?}"),
         }
     }
@@ -69,8 +69,8 @@ fn is_patched(pod: &PodView) -> bool {
 }
 
 fn oom_kill(container: &mut ContainerView) {
-    let end = ContainerEnd { reason: "OOMKilled".into(), exit_code: 137, finished_at: None };
-    (container.state, container.last_end) = (ContainerState::Terminated(end.clone()), Some(end));
+    let end = ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at: None };
+    (container.state, container.previous_termination) = (ContainerState::Terminated(end.clone()), Some(end));
 }
 
 fn back_off(container: &mut ContainerView) {
@@ -87,7 +87,7 @@ fn start_slowly(container: &mut ContainerView) {
     container.state = ContainerState::Running { since: None, ready: false };
 }
 
-fn crash_looping(target: &str, minor: u32) -> World {
+fn crash_looping(target: &str, minor: u32) -> FakeCluster {
     let mut world = world(2, "100%", target, minor);
     for change in [oom_kill, restart, oom_kill] {
         world.update(|_| true, change);
@@ -117,7 +117,7 @@ fn a_higher_limit_recovers_pods_in_any_phase_of_an_oom_loop(
 fn other_crash_loops_stay_ineligible(#[case] target: &str, #[case] reason: &str) {
     let mut world = crash_looping(target, 37);
     world.update(|_| true, back_off);
-    world.update(|_| true, |container| container.last_end.as_mut().unwrap().reason = reason.into());
+    world.update(|_| true, |container| container.previous_termination.as_mut().unwrap().reason = reason.into());
     world.run_for(30);
     assert_eq!(world.patched(), 0);
 }
@@ -139,7 +139,7 @@ fn a_failed_recovery_rolls_back_without_waiting_for_a_start(
     world.update(is_patched, back_off);
     let cause = world.failure().unwrap();
     assert!(cause.to_string().contains(text), "{cause}");
-    assert_eq!(cause.denies(), denied);
+    assert_eq!(cause.denies_revision(), denied);
 }
 
 #[rstest]
@@ -161,7 +161,7 @@ fn flapping_is_compared_with_untouched_pods(
     (0..shared).for_each(|_| world.lose_readiness(|_| true));
     (0..canary_only).for_each(|_| world.lose_readiness(is_patched));
     let want = want.map(|text| (format!("container app lost readiness {text}"), true));
-    assert_eq!(world.failure().map(|cause| (cause.words(), cause.denies())), want);
+    assert_eq!(world.failure().map(|cause| (cause.message(), cause.denies_revision())), want);
 }
 
 #[rstest]
@@ -183,7 +183,7 @@ fn a_reverting_controller_stops_the_first_step(
     }
     let cause = world.failure().unwrap();
     assert!(cause.to_string().starts_with("field manager \"rightsizer\" reverted the resize of"), "{cause}");
-    assert_eq!((world.patched(), cause.denies()), (patched, false));
+    assert_eq!((world.patched(), cause.denies_revision()), (patched, false));
 }
 
 #[rstest]

@@ -8,16 +8,16 @@ use proptest::prelude::*;
 
 use super::cause::Cause;
 use super::effect::{Effect, Resize};
-use super::observation::{Command, Observation, ResizeAnswer, WorkloadSighting};
-use super::outcome::{Conclusion, Ending, Stop};
-use super::{Rollout, step};
-use crate::core::journal::{Append, Entry, Folded, Record, RunStarted, SCHEMA};
+use super::observation::{Command, Observation, ObservedWorkload, ResizePatchResult};
+use super::outcome::{Conclusion, RunOutcome, StopReason};
+use super::{Rollout, reconcile};
+use crate::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
 use crate::core::pod::{PodUid, PodView};
 use crate::core::policy::Policy;
 use crate::core::resources::{ContainerResources, Resources};
 use crate::core::revision::Revision;
 use crate::core::testing::{containers, pod};
-use crate::core::time::{Steady, after, elapsed};
+use crate::core::time::{ConnectedInstant, after, elapsed};
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
 #[path = "health_tests.rs"]
@@ -26,15 +26,15 @@ mod health_tests;
 const BEFORE: &[(&str, &str)] = &[("app", "requests.cpu=100m,requests.memory=1Gi,limits.memory=1Gi")];
 
 /// The cluster, the record, and one process at a time.
-struct World {
+struct FakeCluster {
     pods: BTreeMap<PodUid, PodView>,
-    workload: WorkloadSighting,
+    workload: ObservedWorkload,
     now: Timestamp,
     /// The record's writes in order: the only state that survives a crash.
     appends: Vec<Append>,
     process: Option<Rollout>,
-    answers: Vec<(PodUid, ResizeAnswer)>,
-    born: usize,
+    responses: Vec<(PodUid, ResizePatchResult)>,
+    pods_created: usize,
     conclusion: Option<Conclusion>,
 }
 
@@ -49,7 +49,7 @@ fn new_pod(n: usize) -> PodView {
     view
 }
 
-impl World {
+impl FakeCluster {
     fn new(pods: usize, policy: Policy) -> Self {
         let target = containers(&[("app", "requests.cpu=200m")]);
         let view = WorkloadView {
@@ -58,26 +58,26 @@ impl World {
             terminating: false,
             replicas: pods as u64,
             template: containers(BEFORE),
-            own: Resources::default(),
+            pod_level: Resources::default(),
             template_hash: None,
             pod_owners: ["rs-uid".to_owned()].into(),
             selector: String::new(),
-            carries: None,
+            revision_annotation: None,
             pod_labels: BTreeMap::new(),
-            rivals: Vec::new(),
-            relatives: Vec::new(),
+            conflicting_controllers: Vec::new(),
+            related: Vec::new(),
             stale_hash: None,
             is_paused: false,
-            delivery: None,
+            managed_by: None,
         };
         let mut world = Self {
             pods: (0..pods).map(|n| (PodUid::new(&format!("uid-{n}")), new_pod(n))).collect(),
-            workload: WorkloadSighting::Present(Box::new(view)),
+            workload: ObservedWorkload::Present(Box::new(view)),
             now: "2026-12-01T08:00:00Z".parse().unwrap(),
             appends: Vec::new(),
             process: None,
-            answers: Vec::new(),
-            born: pods,
+            responses: Vec::new(),
+            pods_created: pods,
             conclusion: None,
         };
         world.start(1, target, policy, None);
@@ -98,8 +98,8 @@ impl World {
             supersedes,
             metrics: None,
             history: Vec::new(),
-            whole_pods: false,
-            program: "test".into(),
+            has_pod_level_resources: false,
+            version: "test".into(),
         }))]);
     }
 
@@ -108,30 +108,30 @@ impl World {
     }
 
     fn record(&self) -> Record {
-        Record::fold(Folded::default(), self.appends.clone()).unwrap()
+        Record::replay(CompactedHistory::default(), self.appends.clone()).unwrap()
     }
 
     /// One reconcile. After a crash, a new process starts from the record.
-    fn look(&mut self, command: Option<Command>) {
+    fn reconcile(&mut self, command: Option<Command>) {
         let rollout = match self.process.take() {
             Some(rollout) => rollout,
             None => Rollout::new(workload(), self.record().run.unwrap(), 37),
         };
         let observation = Observation {
-            steady: Steady::after_start(elapsed(Timestamp::UNIX_EPOCH, self.now)),
-            answers: std::mem::take(&mut self.answers),
+            connected_now: ConnectedInstant::after_start(elapsed(Timestamp::UNIX_EPOCH, self.now)),
+            responses: std::mem::take(&mut self.responses),
             command,
             ..Observation::new(self.now, &self.pods, &self.workload)
         };
-        let outcome = step(rollout, &observation);
+        let outcome = reconcile(rollout, &observation);
         for effect in outcome.effects {
             match effect {
                 Effect::Record(entries) => self.write(entries),
                 Effect::Resize(resize) => self.patch(&resize),
                 Effect::ReadBudgets => panic!("unexpected PDB read"),
                 Effect::Evict(target) => panic!("unexpected eviction: {target:?}"),
-                Effect::Ask(questions) => panic!("unexpected queries: {questions:?}"),
-                effect @ (Effect::Keep(_) | Effect::Adopt(_) | Effect::LetGo | Effect::Startup(_)) => {
+                Effect::QueryMetrics(questions) => panic!("unexpected queries: {questions:?}"),
+                effect @ (Effect::Persist(_) | Effect::Adopt(_) | Effect::StopAwaitingDeploy | Effect::Startup(_)) => {
                     panic!("unexpected effect: {effect:?}")
                 }
             }
@@ -150,14 +150,14 @@ impl World {
     fn check(&self) {
         let run = self.record().run.unwrap();
         for (uid, pod) in &self.pods {
-            assert!(pod.generation == 1 || run.intents.contains_key(uid), "{} was patched without an intent", pod.name);
+            assert!(pod.generation == 1 || run.pods.contains_key(uid), "{} was patched without an intent", pod.name);
             let moving = pod.observed_generation != Some(pod.generation);
-            assert!(!moving || run.intents.contains_key(uid));
+            assert!(!moving || run.pods.contains_key(uid));
         }
         let moving = self.pods.values().filter(|pod| pod.observed_generation != Some(pod.generation)).count();
         let most = run.started.policy.max_in_flight;
         assert!(moving <= most, "{moving} pods are in flight, {most} are allowed");
-        for intent in run.intents.values() {
+        for intent in run.pods.values() {
             assert_eq!(*intent.baseline, containers(BEFORE), "{}", intent.name);
         }
     }
@@ -165,7 +165,7 @@ impl World {
     /// Applies the patch and queues the response.
     fn patch(&mut self, resize: &Resize) {
         let Some(pod) = self.pods.get_mut(&resize.uid) else {
-            self.answers.push((resize.uid.clone(), ResizeAnswer::Gone));
+            self.responses.push((resize.uid.clone(), ResizePatchResult::Gone));
             return;
         };
         for (name, changes) in &resize.changes {
@@ -174,7 +174,7 @@ impl World {
         }
         pod.generation += 1;
         pod.resource_version = format!("{}", pod.generation * 10).into();
-        self.answers.push((resize.uid.clone(), ResizeAnswer::Accepted));
+        self.responses.push((resize.uid.clone(), ResizePatchResult::Accepted));
     }
 
     /// The kubelet of the `n`th pod applies its spec.
@@ -195,12 +195,12 @@ impl World {
         if let Some(uid) = uid {
             self.pods.remove(&uid);
         }
-        let view = new_pod(self.born);
+        let view = new_pod(self.pods_created);
         self.pods.insert(view.uid.clone(), view);
-        self.born += 1;
+        self.pods_created += 1;
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         self.now = after(self.now, time);
     }
 
@@ -213,13 +213,13 @@ impl World {
             for n in 0..self.pods.len() {
                 self.kubelet(n);
             }
-            self.pass(Duration::from_secs(1));
-            self.look(None);
+            self.advance(Duration::from_secs(1));
+            self.reconcile(None);
         }
         panic!("the run did not end: {:?}", self.record().run.unwrap().stage);
     }
 
-    fn all_ask_for(&self, cpu: &str) -> bool {
+    fn all_have(&self, cpu: &str) -> bool {
         let want = containers(&[("app", &format!("requests.cpu={cpu},requests.memory=1Gi,limits.memory=1Gi"))]);
         self.pods.values().all(|pod| {
             pod.containers["app"].desired == want["app"] && pod.containers["app"].actual == Some(want["app"])
@@ -239,41 +239,41 @@ fn quick(max_in_flight: usize) -> Policy {
 }
 
 #[derive(Clone, Debug)]
-enum Happening {
-    Look,
+enum TestAction {
+    Reconcile,
     Kubelet(usize),
     Time(u64),
-    Die,
-    DieWithAnswersLost,
+    Crash,
+    CrashLosingResponses,
     Replace(usize),
 }
 
-fn happening() -> impl Strategy<Value = Happening> {
+fn any_action() -> impl Strategy<Value = TestAction> {
     prop_oneof![
-        4 => Just(Happening::Look),
-        4 => (0usize..16).prop_map(Happening::Kubelet),
-        2 => (1u64..5).prop_map(Happening::Time),
-        1 => Just(Happening::Die),
-        1 => Just(Happening::DieWithAnswersLost),
-        1 => (0usize..16).prop_map(Happening::Replace),
+        4 => Just(TestAction::Reconcile),
+        4 => (0usize..16).prop_map(TestAction::Kubelet),
+        2 => (1u64..5).prop_map(TestAction::Time),
+        1 => Just(TestAction::Crash),
+        1 => Just(TestAction::CrashLosingResponses),
+        1 => (0usize..16).prop_map(TestAction::Replace),
     ]
 }
 
-impl World {
-    fn happen(&mut self, happening: &Happening) {
+impl FakeCluster {
+    fn apply_action(&mut self, happening: &TestAction) {
         if matches!(self.conclusion, Some(Conclusion::Ended(_))) {
             return;
         }
         match happening {
-            Happening::Look => self.look(None),
-            Happening::Kubelet(n) => self.kubelet(*n),
-            Happening::Time(seconds) => self.pass(Duration::from_secs(*seconds)),
-            Happening::Die => self.process = None,
-            Happening::DieWithAnswersLost => {
+            TestAction::Reconcile => self.reconcile(None),
+            TestAction::Kubelet(n) => self.kubelet(*n),
+            TestAction::Time(seconds) => self.advance(Duration::from_secs(*seconds)),
+            TestAction::Crash => self.process = None,
+            TestAction::CrashLosingResponses => {
                 self.process = None;
-                self.answers.clear();
+                self.responses.clear();
             }
-            Happening::Replace(n) => self.replace(*n),
+            TestAction::Replace(n) => self.replace(*n),
         }
     }
 }
@@ -285,117 +285,117 @@ proptest! {
     fn any_action_sequence_ends_at_target_or_baseline(
         pods in 1usize..12,
         max_in_flight in 1usize..4,
-        happenings in proptest::collection::vec(happening(), 0..60),
+        happenings in proptest::collection::vec(any_action(), 0..60),
     ) {
-        let mut world = World::new(pods, quick(max_in_flight));
+        let mut world = FakeCluster::new(pods, quick(max_in_flight));
         for one in &happenings {
-            world.happen(one);
+            world.apply_action(one);
         }
         world.finish();
         // A step that keeps losing pods validates nothing, so the run rolls back completely.
         let gave_up = matches!(
             &world.conclusion,
-            Some(Conclusion::Ended(Ending::RolledBack { cause: Cause::NothingLeft { .. } }))
+            Some(Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::NoPodsLeft { .. } }))
         );
-        let validated = world.conclusion == Some(Conclusion::Ended(Ending::ValidatedWithoutPersistence));
-        prop_assert!(validated || gave_up && world.born > pods, "{:?}", world.conclusion);
+        let validated = world.conclusion == Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+        prop_assert!(validated || gave_up && world.pods_created > pods, "{:?}", world.conclusion);
         let wanted = if gave_up { "100m" } else { "200m" };
-        prop_assert!(world.all_ask_for(wanted));
+        prop_assert!(world.all_have(wanted));
     }
 
     #[test]
     fn a_rollback_at_any_moment_restores_everything(
         pods in 1usize..12,
-        happenings in proptest::collection::vec(happening(), 0..40),
-        more in proptest::collection::vec(happening(), 0..20),
+        happenings in proptest::collection::vec(any_action(), 0..40),
+        more in proptest::collection::vec(any_action(), 0..20),
     ) {
-        let mut world = World::new(pods, quick(4));
+        let mut world = FakeCluster::new(pods, quick(4));
         for one in &happenings {
-            world.happen(one);
+            world.apply_action(one);
         }
         if world.conclusion.is_none() {
-            world.look(Some(Command::RollBack { by: "ann@test".into() }));
+            world.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
             for one in &more {
-                world.happen(one);
+                world.apply_action(one);
             }
             world.finish();
-            let restored = matches!(world.conclusion, Some(Conclusion::Ended(Ending::RolledBack { .. })));
+            let restored = matches!(world.conclusion, Some(Conclusion::Ended(RunOutcome::RolledBack { .. })));
             prop_assert!(restored, "{:?}", world.conclusion);
-            prop_assert!(world.all_ask_for("100m"));
+            prop_assert!(world.all_have("100m"));
         }
     }
 
     #[test]
     fn supersession_at_any_moment_keeps_the_first_baselines(
         pods in 1usize..12,
-        happenings in proptest::collection::vec(happening(), 0..40),
+        happenings in proptest::collection::vec(any_action(), 0..40),
         undo in any::<bool>(),
     ) {
-        let mut world = World::new(pods, quick(4));
+        let mut world = FakeCluster::new(pods, quick(4));
         for one in &happenings {
-            world.happen(one);
+            world.apply_action(one);
         }
         if world.conclusion.is_none() {
             world.process = None;
-            world.answers.clear();
+            world.responses.clear();
             let target = containers(&[("app", "requests.cpu=300m")]);
             world.start(2, target, quick(4), Some(1));
             if undo {
-                world.look(None);
-                world.look(Some(Command::RollBack { by: "ann@test".into() }));
+                world.reconcile(None);
+                world.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
             }
             world.finish();
             let cpu = if undo { "100m" } else { "300m" };
-            prop_assert!(world.all_ask_for(cpu));
+            prop_assert!(world.all_have(cpu));
         }
     }
 }
 
 #[test]
 fn an_interrupt_awaits_responses_and_sends_nothing_new() {
-    let mut world = World::new(5, quick(4));
-    world.look(None);
-    assert_eq!(world.answers.len(), 1, "the first step patches one pod");
-    let held = std::mem::take(&mut world.answers);
-    world.look(Some(Command::Interrupt { signal: 2 }));
+    let mut world = FakeCluster::new(5, quick(4));
+    world.reconcile(None);
+    assert_eq!(world.responses.len(), 1, "the first step patches one pod");
+    let held = std::mem::take(&mut world.responses);
+    world.reconcile(Some(Command::Interrupt { signal: 2 }));
     assert_eq!(world.conclusion, None, "a patch is still in flight");
-    world.answers = held;
-    world.look(None);
-    assert_eq!(world.conclusion, Some(Conclusion::Stopped(Stop::Interrupted { signal: 2 })));
-    assert_eq!(world.record().run.unwrap().stopped, Some(Stop::Interrupted { signal: 2 }));
+    world.responses = held;
+    world.reconcile(None);
+    assert_eq!(world.conclusion, Some(Conclusion::Stopped(StopReason::Interrupted { signal: 2 })));
+    assert_eq!(world.record().run.unwrap().stopped, Some(StopReason::Interrupted { signal: 2 }));
 }
 
 #[test]
 fn at_most_ten_resizes_per_node_are_in_flight() {
-    let mut world = World::new(40, Policy { steps: "100%".parse().unwrap(), ..quick(1_000) });
+    let mut world = FakeCluster::new(40, Policy { steps: "100%".parse().unwrap(), ..quick(1_000) });
     for (n, pod) in world.pods.values_mut().enumerate() {
         pod.node = Some(if n < 25 { "full".into() } else { format!("wide-{}", n % 3).into() });
     }
-    let moving = |world: &World, node: &str| {
+    let moving = |world: &FakeCluster, node: &str| {
         let there = world.pods.values().filter(|pod| pod.node.as_deref().is_some_and(|name| name.starts_with(node)));
         there.filter(|pod| pod.observed_generation != Some(pod.generation)).count()
     };
-    world.look(None);
+    world.reconcile(None);
     assert_eq!((moving(&world, "full"), moving(&world, "wide")), (10, 15));
     let done = world.pods.values().position(|pod| pod.node.as_deref() == Some("full") && pod.generation > 1).unwrap();
     world.kubelet(done);
     assert_eq!(moving(&world, "full"), 9);
-    world.look(None);
+    world.reconcile(None);
     assert_eq!(moving(&world, "full"), 10, "a freed slot is reused");
 }
 
 #[test]
 fn no_timeout_expires_while_disconnected() {
-    let mut world = World::new(5, Policy { resize_timeout: Duration::from_secs(10), ..quick(4) });
-    world.look(None);
-    world.pass(Duration::from_hours(1));
+    let mut world = FakeCluster::new(5, Policy { resize_timeout: Duration::from_secs(10), ..quick(4) });
+    world.reconcile(None);
+    world.advance(Duration::from_hours(1));
     let rollout = world.process.take().unwrap();
     let observation = Observation {
-        steady: Steady::after_start(elapsed(Timestamp::UNIX_EPOCH, world.now)),
-        blind: Some((world.now, "connection refused".into())),
+        connected_now: ConnectedInstant::after_start(elapsed(Timestamp::UNIX_EPOCH, world.now)),
+        outage: Some((world.now, "connection refused".into())),
         ..Observation::new(world.now, &world.pods, &world.workload)
     };
-    let outcome = step(rollout, &observation);
+    let outcome = reconcile(rollout, &observation);
     assert_eq!(outcome.effects, []);
     assert_eq!(outcome.conclusion, None);
 }

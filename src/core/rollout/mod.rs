@@ -34,5 +34,5 @@ mod values;
 mod wait;
 pub mod waiting;
 
-pub use result::{stopped, tell_preempted};
-pub use step::{Rollout, Step, step};
+pub use result::{add_preempted, stopped_result};
+pub use step::{ReconcileOutput, Rollout, reconcile};

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::core::analysis::evaluator::Question;
-use crate::core::analysis::series::Answer;
-use crate::core::persist::{Delivery, Kept};
+use crate::core::analysis::evaluator::QuerySet;
+use crate::core::analysis::series::QueryResult;
+use crate::core::persist::{ManagedBy, PersistOutcome};
 use crate::core::pod::{PodUid, PodView};
 use crate::core::resources::Resources;
 use crate::core::startup::trial;
-use crate::core::time::Steady;
+use crate::core::time::ConnectedInstant;
 use crate::core::workload::WorkloadView;
 
 /// All inputs of one reconcile.
@@ -21,79 +21,79 @@ pub struct Observation<'a> {
     /// Wall-clock time, for the record and for display.
     pub now: Timestamp,
     /// The clock for all timeouts. It stops while the cluster is unreachable.
-    pub steady: Steady,
+    pub connected_now: ConnectedInstant,
     /// The cached pods of the workload.
     pub pods: &'a BTreeMap<PodUid, PodView>,
     /// Pods added, changed or deleted since the last reconcile. `None` means that all must be reconciled.
     pub changed: Option<&'a BTreeSet<PodUid>>,
-    pub workload: &'a WorkloadSighting,
+    pub workload: &'a ObservedWorkload,
     /// Responses to resize patches since the last reconcile. `pods` already includes the returned objects.
-    pub answers: Vec<(PodUid, ResizeAnswer)>,
+    pub responses: Vec<(PodUid, ResizePatchResult)>,
     /// Results of a batch of Prometheus queries, in request order.
-    pub measured: Option<Vec<Measured>>,
+    pub measured: Option<Vec<CompletedQuery>>,
     /// The result of a persistence or adoption request.
-    pub kept: Option<Kept>,
+    pub persist_outcome: Option<PersistOutcome>,
     /// The response to the startup check's request.
     pub startup: Option<trial::Response>,
     /// Set while the API server is unreachable: since when, and the error. No timeout expires meanwhile.
-    pub blind: Option<(Timestamp, String)>,
-    pub budget: Budget,
+    pub outage: Option<(Timestamp, String)>,
+    pub budget: DisruptionBudget,
     /// Pods preempted for this run's resizes, as `namespace/name`.
-    pub displaced: Vec<String>,
+    pub preempted: Vec<String>,
     /// Resizes in flight for other runs of this process, by node.
-    pub others: BTreeMap<Arc<str>, usize>,
+    pub other_runs_in_flight: BTreeMap<Arc<str>, usize>,
     pub command: Option<Command>,
 }
 
 impl<'a> Observation<'a> {
     /// An observation with only the pods and the workload.
-    pub fn new(now: Timestamp, pods: &'a BTreeMap<PodUid, PodView>, workload: &'a WorkloadSighting) -> Self {
+    pub fn new(now: Timestamp, pods: &'a BTreeMap<PodUid, PodView>, workload: &'a ObservedWorkload) -> Self {
         Self {
             now,
-            steady: Steady::default(),
+            connected_now: ConnectedInstant::default(),
             pods,
             changed: None,
             workload,
-            answers: Vec::new(),
+            responses: Vec::new(),
             measured: None,
-            kept: None,
+            persist_outcome: None,
             startup: None,
-            blind: None,
-            budget: Budget::Unlimited,
-            displaced: Vec::new(),
-            others: BTreeMap::new(),
+            outage: None,
+            budget: DisruptionBudget::Unlimited,
+            preempted: Vec::new(),
+            other_runs_in_flight: BTreeMap::new(),
             command: None,
         }
     }
 
     /// Converts a connected-time instant to wall-clock time.
-    pub fn wall(&self, mark: Steady) -> Timestamp {
-        mark.on(self.steady, self.now)
+    pub fn wall_time(&self, mark: ConnectedInstant) -> Timestamp {
+        mark.to_wall_time(self.connected_now, self.now)
     }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum WorkloadSighting {
+pub enum ObservedWorkload {
     Present(Box<WorkloadView>),
     /// Deleted, terminating or recreated, with a description.
     Gone(String),
 }
 
-impl WorkloadSighting {
+impl ObservedWorkload {
     /// The tool that manages the workload's manifest.
-    pub fn delivery(&self) -> Option<Delivery> {
-        if let Self::Present(view) = self { view.delivery } else { None }
+    pub fn managed_by(&self) -> Option<ManagedBy> {
+        if let Self::Present(view) = self { view.managed_by } else { None }
     }
 
     /// The pod-level resources of the pod template.
-    pub fn own(&self) -> Resources {
-        if let Self::Present(view) = self { view.own } else { Resources::default() }
+    pub fn pod_level(&self) -> Resources {
+        if let Self::Present(view) = self { view.pod_level } else { Resources::default() }
     }
 }
 
 /// The disruptions that the pods' `PodDisruptionBudget`s allow. Read only for resizes that restart a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Budget {
+pub enum DisruptionBudget {
     /// Not read yet, or stale.
     Unknown,
     /// No PDB selects the pods.
@@ -101,17 +101,17 @@ pub enum Budget {
     /// Reading PDBs is forbidden, with the server's message.
     Unreadable { message: String },
     /// The PDB can never allow a disruption, because the pods' owner has no replica count. Has the PDB's message.
-    Hopeless { name: String, message: String },
+    NeverAllows { name: String, message: String },
     /// The strictest PDB allows this many more disruptions.
     Limited { name: String, allowed: usize },
 }
 
-impl Budget {
+impl DisruptionBudget {
     /// Why a restart will never be allowed, if that is the case.
-    pub fn hopeless(&self) -> Option<String> {
+    pub fn permanent_block(&self) -> Option<String> {
         match self {
             Self::Unreadable { message } => Some(format!("its PodDisruptionBudgets cannot be read: {message}")),
-            Self::Hopeless { name, message } => Some(format!(
+            Self::NeverAllows { name, message } => Some(format!(
                 "PodDisruptionBudget {name} never allows a disruption: {message}; set minAvailable to an integer"
             )),
             Self::Unknown | Self::Unlimited | Self::Limited { .. } => None,
@@ -138,26 +138,26 @@ pub enum Command {
 
 /// A Prometheus query and its result.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Measured {
-    pub question: Question,
-    pub answer: Result<Answer, NotMeasured>,
+pub struct CompletedQuery {
+    pub query: QuerySet,
+    pub response: Result<QueryResult, QueryFailure>,
 }
 
 /// A query that failed or returned an unreadable response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NotMeasured {
+pub struct QueryFailure {
     pub message: String,
     /// The error is not retryable.
-    pub lasting: bool,
+    pub is_permanent: bool,
 }
 
 /// The API server's response to a resize patch. Only `Lost` has an unknown outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ResizeAnswer {
+pub enum ResizePatchResult {
     /// 200. Proves only that the spec was updated.
     Accepted,
     /// 200, but admission mutated the values, as described.
-    Altered { message: String },
+    Mutated { message: String },
     /// 403 with cause `NodeCapacity` (Kubernetes >= 1.36): equivalent to the kubelet's Infeasible.
     NodeCapacity { message: String },
     /// Rejected by a `ResourceQuota` or `LimitRange`.
@@ -169,9 +169,9 @@ pub enum ResizeAnswer {
     /// 404, or 422 for a UID mismatch.
     Gone,
     /// 429: not applied. Send no patch for `wait`.
-    TooMany { message: String, wait: Duration },
+    Throttled { message: String, wait: Duration },
     /// A conflict, a webhook timeout or a connection failure: not applied, retryable.
-    Busy { message: String },
+    Retryable { message: String },
     /// The connection broke or timed out, so the patch may have been applied. The pod has been read again since.
     Lost { message: String },
 }

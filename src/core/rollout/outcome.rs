@@ -14,7 +14,7 @@ use crate::core::workload::WorkloadRef;
 /// How a finished run ended. Stored in the record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all_fields = "camelCase")]
-pub enum Ending {
+pub enum RunOutcome {
     /// Every step passed; the values exist only on the running pods.
     ValidatedWithoutPersistence,
     /// Every step passed; an admission policy adds the values to the next pod template change.
@@ -31,7 +31,7 @@ pub enum Ending {
     Superseded { by_run: u32 },
 }
 
-impl Ending {
+impl RunOutcome {
     /// Why the run was rolled back, if it was.
     pub const fn cause(&self) -> Option<&Cause> {
         match self {
@@ -53,18 +53,21 @@ impl Ending {
 /// Why a process stopped before its run finished. The run can be resumed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all_fields = "camelCase")]
-pub enum Stop {
+pub enum StopReason {
     /// SIGINT, SIGTERM or SIGHUP.
     Interrupted { signal: i32 },
     /// `--timeout`.
     TimedOut,
     /// Another process requested to supersede the run.
-    SupersedeWished { by: String },
-    /// Another process acquired the lease. `became` describes what it did with the run, if the record shows that.
-    LostLock {
+    #[serde(rename = "SupersedeWished")]
+    SupersedeRequested { by: String },
+    /// Another process acquired the lease. `takeover` describes what it did with the run, if the record shows that.
+    #[serde(rename = "LostLock")]
+    LostLease {
         holder: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        became: Option<String>,
+        #[serde(rename = "became")]
+        takeover: Option<String>,
     },
     /// The analysis was inconclusive. Resized pods stay at target until the user decides.
     Inconclusive { evaluator: String, message: String },
@@ -76,8 +79,8 @@ pub enum Stop {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Conclusion {
-    Ended(Ending),
-    Stopped(Stop),
+    Ended(RunOutcome),
+    Stopped(StopReason),
 }
 
 impl Conclusion {
@@ -106,7 +109,8 @@ pub struct RunResult {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub startup_untested: bool,
     /// The template values that differ from the target, per container. New pods get these.
-    pub born_with: ContainerResources,
+    #[serde(rename = "bornWith")]
+    pub new_pod_values: ContainerResources,
     /// The restored values that differ from the template, most frequent first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub old_values: Vec<OldValues>,
@@ -118,7 +122,8 @@ pub struct RunResult {
     pub revert_manifest_to: ContainerResources,
     /// Values that an earlier run's admission policy persists again after this rollback.
     #[serde(skip_serializing_if = "ContainerResources::is_empty")]
-    pub kept_again: ContainerResources,
+    #[serde(rename = "keptAgain")]
+    pub restored_persistence: ContainerResources,
     /// Pods that the scheduler preempted for this run, as `namespace/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<String>,
@@ -147,7 +152,8 @@ pub struct PodResult {
     pub message: String,
     /// The pod's baseline; empty if the run did not touch it.
     #[serde(skip_serializing_if = "is_empty")]
-    pub before: Arc<ContainerResources>,
+    #[serde(rename = "before")]
+    pub baseline: Arc<ContainerResources>,
 }
 
 fn is_empty(block: &Arc<ContainerResources>) -> bool {
@@ -156,7 +162,7 @@ fn is_empty(block: &Arc<ContainerResources>) -> bool {
 
 impl PodResult {
     /// Whether a completed rollback counts this pod as restored.
-    pub const fn is_back(&self) -> bool {
+    pub const fn counts_as_restored(&self) -> bool {
         !matches!(self.state, PodState::Gone | PodState::Foreign | PodState::Skipped)
     }
 }

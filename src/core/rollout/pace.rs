@@ -3,41 +3,41 @@
 
 use std::time::Duration;
 
-use crate::core::time::{Limits, Steady};
+use crate::core::time::{ConnectedInstant, Deadlines};
 
 /// Further requests would only queue.
-const MOST: usize = 100;
+const MAX_CONCURRENT_PATCHES: usize = 100;
 /// The limit doubles after this long without a 429.
 const DOUBLES_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Pace {
-    Full,
-    /// No patch before `from`. The server accepted this many of the throttled burst, not necessarily concurrently.
-    Slowed {
-        from: Steady,
-        taken: usize,
+pub(super) enum PatchThrottle {
+    Unthrottled,
+    /// No patch before `resume_at`. The server accepted this many of the throttled burst, not necessarily concurrently.
+    Throttled {
+        resume_at: ConnectedInstant,
+        accepted: usize,
     },
 }
 
-impl Pace {
-    /// One of `sent` concurrent patches got a 429, with a `Retry-After` that ends at `from`.
-    pub(super) fn slowed(self, sent: usize, now: Steady, from: Steady) -> Self {
-        let (from, sent) = match self {
+impl PatchThrottle {
+    /// One of `sent` concurrent patches got a 429, with a `Retry-After` that ends at `resume_at`.
+    pub(super) fn throttled(self, sent: usize, now: ConnectedInstant, resume_at: ConnectedInstant) -> Self {
+        let (resume_at, sent) = match self {
             // Another 429 from the same burst.
-            Self::Slowed { from: asked, taken } if now < asked => (from.max(asked), taken),
-            Self::Slowed { .. } | Self::Full => (from, sent),
+            Self::Throttled { resume_at: asked, accepted } if now < asked => (resume_at.max(asked), accepted),
+            Self::Throttled { .. } | Self::Unthrottled => (resume_at, sent),
         };
-        Self::Slowed { from, taken: sent.saturating_sub(1) }
+        Self::Throttled { resume_at, accepted: sent.saturating_sub(1) }
     }
 
-    pub(super) fn at_once(self, now: Steady, limits: &mut Limits) -> usize {
+    pub(super) fn concurrency(self, now: ConnectedInstant, limits: &mut Deadlines) -> usize {
         match self {
-            Self::Full => MOST,
-            Self::Slowed { from, .. } if !limits.reached(from) => 0,
-            Self::Slowed { from, taken } => {
-                let doubled = now.since(from).as_secs() / DOUBLES_AFTER.as_secs();
-                (0..doubled.min(7)).fold((taken / 2).max(1), |count, _| count * 2).min(MOST)
+            Self::Unthrottled => MAX_CONCURRENT_PATCHES,
+            Self::Throttled { resume_at, .. } if !limits.reached(resume_at) => 0,
+            Self::Throttled { resume_at, accepted } => {
+                let doubled = now.since(resume_at).as_secs() / DOUBLES_AFTER.as_secs();
+                (0..doubled.min(7)).fold((accepted / 2).max(1), |count, _| count * 2).min(MAX_CONCURRENT_PATCHES)
             }
         }
     }
@@ -58,8 +58,8 @@ mod tests {
     #[case::at_least_one(100, 2, 1)]
     #[case::recovered(100, 86_400, 100)]
     fn after_a_burst(#[case] refused: usize, #[case] second: u64, #[case] want: usize) {
-        let at = |second| Steady::after_start(Duration::from_secs(second));
-        let pace = (0..refused).fold(Pace::Full, |pace, _| pace.slowed(100, at(0), at(2)));
-        assert_eq!(pace.at_once(at(second), &mut Limits::at(at(second))), want);
+        let at = |second| ConnectedInstant::after_start(Duration::from_secs(second));
+        let pace = (0..refused).fold(PatchThrottle::Unthrottled, |pace, _| pace.throttled(100, at(0), at(2)));
+        assert_eq!(pace.concurrency(at(second), &mut Deadlines::at(at(second))), want);
     }
 }

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::*;
-use crate::core::journal::{Append, Folded, Generations, Record, RunStarted, SCHEMA, TakenPod};
+use crate::core::journal::{Append, CompactedHistory, Generations, Record, RunStarted, SCHEMA, SelectedPod};
 use crate::core::persist::Persist;
 use crate::core::pod::PodUid;
 use crate::core::policy::Policy;
 use crate::core::rollout::effect::Effect;
 use crate::core::rollout::event::Level;
 use crate::core::rollout::observation::Command;
-use crate::core::rollout::observation::WorkloadSighting;
+use crate::core::rollout::observation::ObservedWorkload;
 use crate::core::rollout::outcome::Conclusion;
-use crate::core::rollout::{Step, step};
+use crate::core::rollout::{ReconcileOutput, reconcile};
 use crate::core::testing::{containers, pod, run_started, workload};
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
@@ -23,44 +23,49 @@ fn web() -> WorkloadRef {
 }
 
 /// A run whose last step has passed.
-fn proven(persist: Persist) -> Rollout {
+fn validated_run(persist: Persist) -> Rollout {
     let started = RunStarted {
         target: containers(&[("app", "requests.cpu=25m")]),
         policy: Policy { steps: "100%".parse().unwrap(), persist, ..Policy::default() },
         ..run_started()
     };
     let taken =
-        TakenPod { uid: PodUid::new("pod-uid-0"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
-    let blocks = vec![containers(&[("app", "requests.cpu=20m,requests.memory=64Mi")])];
+        SelectedPod { uid: PodUid::new("pod-uid-0"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
+    let baselines = vec![containers(&[("app", "requests.cpu=20m,requests.memory=64Mi")])];
     let entries = vec![
         Entry::RunStarted(Box::new(started)),
-        Entry::Taken { step: 0, wanted: 1, blocks, pods: vec![taken] },
+        Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![taken] },
         Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() },
         Entry::Passed { step: 0 },
     ];
     let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };
-    Rollout::new(web(), Record::fold(Folded::default(), [append]).unwrap().run.unwrap(), 37)
+    Rollout::new(web(), Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap(), 37)
 }
 
-fn look(rollout: Rollout, kept: Option<Kept>, command: Option<Command>) -> Step {
+fn reconcile_once(
+    rollout: Rollout,
+    persist_outcome: Option<PersistOutcome>,
+    command: Option<Command>,
+) -> ReconcileOutput {
     let pod = pod(&[("app", "requests.cpu=25m,requests.memory=64Mi")]);
     let pods = BTreeMap::from([(pod.uid.clone(), pod)]);
     let workload = WorkloadView { reference: web(), ..workload("requests.cpu=20m") };
-    let workload = WorkloadSighting::Present(Box::new(workload));
-    let observation = Observation { kept, command, ..Observation::new(Timestamp::UNIX_EPOCH, &pods, &workload) };
-    step(rollout, &observation)
+    let workload = ObservedWorkload::Present(Box::new(workload));
+    let observation =
+        Observation { persist_outcome, command, ..Observation::new(Timestamp::UNIX_EPOCH, &pods, &workload) };
+    reconcile(rollout, &observation)
 }
 
-fn written(step: &Step) -> Vec<&'static str> {
+fn written(step: &ReconcileOutput) -> Vec<&'static str> {
     let entries = step.effects.iter().filter_map(|effect| match effect {
         Effect::Record(entries) => Some(entries),
         Effect::Resize(_)
         | Effect::ReadBudgets
         | Effect::Evict(_)
-        | Effect::Ask(_)
-        | Effect::Keep(_)
+        | Effect::QueryMetrics(_)
+        | Effect::Persist(_)
         | Effect::Adopt(_)
-        | Effect::LetGo
+        | Effect::StopAwaitingDeploy
         | Effect::Startup(_) => None,
     });
     entries.flatten().map(Entry::name).collect()
@@ -68,46 +73,49 @@ fn written(step: &Step) -> Vec<&'static str> {
 
 #[test]
 fn without_persist_the_run_ends() {
-    let step = look(proven(Persist::None), None, None);
+    let step = reconcile_once(validated_run(Persist::None), None, None);
     assert_eq!(
         (written(&step), step.conclusion),
-        (vec!["ended"], Some(Conclusion::Ended(Ending::ValidatedWithoutPersistence)))
+        (vec!["ended"], Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)))
     );
 }
 
 #[test]
 fn persistence_is_recorded_first_and_requested_once() {
-    let first = look(proven(Persist::Pods), None, None);
+    let first = reconcile_once(validated_run(Persist::Pods), None, None);
     assert_eq!((written(&first), &first.conclusion), (vec!["persisting"], &None));
-    let [Effect::Record(_), Effect::Keep(order)] = first.effects.as_slice() else { panic!("{:?}", first.effects) };
+    let [Effect::Record(_), Effect::Persist(order)] = first.effects.as_slice() else { panic!("{:?}", first.effects) };
     assert_eq!((order.revision.as_str(), order.by.as_str(), order.mode), ("aaaaaaaaaa", "ana@laptop", Persist::Pods));
-    assert_eq!(order.proven, containers(&[("app", "requests.cpu=25m,requests.memory=64Mi")]));
+    assert_eq!(order.validated, containers(&[("app", "requests.cpu=25m,requests.memory=64Mi")]));
     assert_eq!(order.owners, BTreeSet::from(["rs-uid".to_owned()]));
-    let second = look(first.rollout, None, None);
+    let second = reconcile_once(first.rollout, None, None);
     assert_eq!(second.effects, []);
-    let last = look(second.rollout, Some(Kept::Waiting), None);
+    let last = reconcile_once(second.rollout, Some(PersistOutcome::Pending), None);
     assert_eq!(
         (written(&last), last.conclusion),
-        (vec!["ended"], Some(Conclusion::Ended(Ending::ValidatedAwaitingPersistence)))
+        (vec!["ended"], Some(Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence)))
     );
 }
 
 #[test]
 fn a_persistence_failure_leaves_the_run_validated() {
-    let ordered = look(proven(Persist::AdmissionOnNextPodTemplateChange), None, None);
-    let failed = Kept::Failed { message: "no".into(), left: false };
-    let step = look(ordered.rollout, Some(failed), None);
+    let ordered = reconcile_once(validated_run(Persist::AdmissionOnNextPodTemplateChange), None, None);
+    let failed = PersistOutcome::Failed { message: "no".into(), leftovers: false };
+    let step = reconcile_once(ordered.rollout, Some(failed), None);
     assert_eq!(written(&step), ["ended", "persistenceCleared"]);
     let Some(Event::Result(result)) = step.events.last() else { panic!("{:?}", step.events) };
-    assert_eq!((result.exit_code, &result.conclusion), (8, &Conclusion::Ended(Ending::ValidatedWithoutPersistence)));
+    assert_eq!(
+        (result.exit_code, &result.conclusion),
+        (8, &Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence))
+    );
     assert!(matches!(&step.events[0], Event::Notice { level: Level::Warning, message } if message.ends_with(": no")));
 }
 
 #[test]
 fn an_interrupted_request_is_repeated_on_resume() {
-    let ordered = look(proven(Persist::Pods), None, None);
-    let stopped = look(ordered.rollout, None, Some(Command::Interrupt { signal: 2 }));
+    let ordered = reconcile_once(validated_run(Persist::Pods), None, None);
+    let stopped = reconcile_once(ordered.rollout, None, Some(Command::Interrupt { signal: 2 }));
     assert_eq!(written(&stopped), ["stopped"]);
-    let resumed = look(Rollout::new(web(), stopped.rollout.run, 37), None, None);
-    assert!(matches!(resumed.effects.as_slice(), [Effect::Keep(_)]), "{:?}", resumed.effects);
+    let resumed = reconcile_once(Rollout::new(web(), stopped.rollout.run, 37), None, None);
+    assert!(matches!(resumed.effects.as_slice(), [Effect::Persist(_)]), "{:?}", resumed.effects);
 }

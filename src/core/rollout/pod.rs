@@ -6,44 +6,44 @@ use std::time::Duration;
 
 use super::cause::Cause;
 use super::event::PodState;
-use super::observation::ResizeAnswer;
+use super::observation::ResizePatchResult;
 use super::readiness::ReadinessLosses;
 use crate::core::backoff::Backoff;
-use crate::core::journal::Fate;
+use crate::core::journal::PodDisposition;
 use crate::core::resize::ResizeState;
-use crate::core::time::Steady;
+use crate::core::time::ConnectedInstant;
 
 const PATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(15) };
 
 /// How long the API server may still apply a request whose response was lost (its default `--request-timeout`).
-pub(super) const SERVER_FORGETS: Duration = Duration::from_mins(1);
+pub(super) const SERVER_REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Pod {
+pub(super) struct TrackedRunPod {
     /// The recorded disposition; `None` if this run has not selected the pod.
-    pub fate: Option<Fate>,
-    pub aim: Aim,
-    pub stand: Stand,
+    pub disposition: Option<PodDisposition>,
+    pub goal: PodGoal,
+    pub progress: PodProgress,
     /// When the pod entered its current state.
-    pub since: Steady,
+    pub since: ConnectedInstant,
     /// The next deadline, at which the pod must be reconciled again.
-    pub until: Option<Steady>,
+    pub deadline: Option<ConnectedInstant>,
     /// When the current attempt started, excluding time spent Deferred.
-    pub began: Option<Steady>,
+    pub attempt_started: Option<ConnectedInstant>,
     /// Until then, a patch whose response was lost may still be applied.
-    pub lands: Option<Steady>,
+    pub lost_patch_until: Option<ConnectedInstant>,
     /// When its eviction was requested.
-    pub asked: Option<Steady>,
+    pub eviction_requested: Option<ConnectedInstant>,
     /// This run's resize restarts one of its containers.
     pub restarts: bool,
     /// That restart makes it unavailable, or is about to.
-    pub away: bool,
+    pub unavailable: bool,
     /// Admission mutated this run's patch, so the unexpected spec is not another client's change.
-    pub altered: bool,
-    pub seen: Seen,
+    pub mutated: bool,
+    pub observed: PodFacts,
     pub losses: ReadinessLosses,
     /// When this process saw the kubelet accept the resize.
-    pub accepted: Option<Steady>,
+    pub accepted: Option<ConnectedInstant>,
     /// Set only for selected pods.
     pub node: Option<Arc<str>>,
 }
@@ -51,20 +51,20 @@ pub(super) struct Pod {
 /// Facts from the last observation that are aggregated across pods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
-pub(super) struct Seen {
+pub(super) struct PodFacts {
     pub ready: bool,
     /// The last spec change is unacknowledged, in progress or pending.
-    pub busy: bool,
+    pub resize_outstanding: bool,
     /// Created from an older template, so it will be replaced anyway.
-    pub older: bool,
+    pub old_template: bool,
     /// It restarted after it was selected, but before the kubelet started the resize.
     pub restarted: bool,
-    pub asks: Asks,
+    pub spec: SpecMatches,
 }
 
 /// The values that the pod's spec matches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Asks {
+pub(super) enum SpecMatches {
     Target,
     Baseline,
     #[default]
@@ -73,86 +73,91 @@ pub(super) enum Asks {
 
 /// The run's goal for a pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Aim {
+pub(super) enum PodGoal {
     /// Leave it unchanged for now.
-    Nothing,
+    Unchanged,
     Target,
     Baseline,
     /// The run was aborted: keep the applied values and cancel any pending resize.
-    Now,
+    Current,
     /// The same, because the restore failed for this reason.
-    AsItIs(Box<str>),
+    RestoreAbandoned(Box<str>),
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Stand {
+pub(super) enum PodProgress {
     /// Eligible and not selected.
-    Free,
+    Eligible,
     /// Ineligible, possibly only temporarily, such as a pod that is starting.
-    Barred {
-        soon: bool,
+    Ineligible {
+        temporary: bool,
     },
     /// Needs a patch. Has the number of failed attempts and the end of the backoff.
-    Due {
+    NeedsPatch {
         tries: u32,
-        again: Option<Steady>,
+        retry_at: Option<ConnectedInstant>,
     },
     /// A patch request is in flight. The goal may have changed since it was sent.
-    Sent {
+    PatchSent {
         tries: u32,
-        turned: bool,
+        goal_changed: bool,
     },
     /// The spec has the values, but the status does not yet.
-    Moving(ResizeState),
+    Resizing(ResizeState),
     /// Has the values. Tracks since when it is ready and, until it has been for `--min-ready`, since when that is
     /// awaited.
-    There {
-        ready: Option<Steady>,
-        unproven: Option<Steady>,
+    AtTarget {
+        ready_since: Option<ConnectedInstant>,
+        awaiting_ready_since: Option<ConnectedInstant>,
     },
     /// Restored to its baseline.
-    Back,
+    Restored,
     /// Left with other values than intended, for this reason. Not retried.
-    Kept(Box<str>),
+    NotRestored(Box<str>),
     /// The pod fails the run.
-    Bad(PodState, Box<Cause>),
+    Failed(PodState, Box<Cause>),
     /// Does not fit on its node, and the policy is to skip or evict it.
-    Misfit {
+    DoesNotFit {
         state: PodState,
         cause: Box<Cause>,
         /// Evict it instead of skipping it.
-        leaves: bool,
+        evict: bool,
     },
     Gone(&'static str),
     /// Another client changed its resources.
     Foreign(Box<str>),
 }
 
-impl Stand {
+impl PodProgress {
     /// Whether both are the same state, ignoring messages and counters.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn is_same_state(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Moving(one), Self::Moving(two)) => std::mem::discriminant(one) == std::mem::discriminant(two),
+            (Self::Resizing(one), Self::Resizing(two)) => std::mem::discriminant(one) == std::mem::discriminant(two),
             (one, two) => std::mem::discriminant(one) == std::mem::discriminant(two),
         }
     }
 }
 
-impl Pod {
-    pub(super) fn new(fate: Option<Fate>, aim: Aim, stand: Stand, now: Steady) -> Self {
+impl TrackedRunPod {
+    pub(super) fn new(
+        disposition: Option<PodDisposition>,
+        goal: PodGoal,
+        progress: PodProgress,
+        now: ConnectedInstant,
+    ) -> Self {
         Self {
-            fate,
-            aim,
-            stand,
+            disposition,
+            goal,
+            progress,
             since: now,
-            until: None,
-            began: None,
-            lands: None,
-            asked: None,
+            deadline: None,
+            attempt_started: None,
+            lost_patch_until: None,
+            eviction_requested: None,
             restarts: false,
-            away: false,
-            altered: false,
-            seen: Seen::default(),
+            unavailable: false,
+            mutated: false,
+            observed: PodFacts::default(),
             losses: ReadinessLosses::default(),
             accepted: None,
             node: None,
@@ -160,125 +165,137 @@ impl Pod {
     }
 
     pub(super) const fn is_gone(&self) -> bool {
-        matches!(self.stand, Stand::Gone(_))
+        matches!(self.progress, PodProgress::Gone(_))
     }
 
     /// Another client reverted it to its baseline.
     pub(super) const fn is_reverted(&self) -> bool {
-        matches!((self.fate, self.seen.asks), (Some(Fate::Foreign), Asks::Baseline)) && !self.is_gone()
+        matches!((self.disposition, self.observed.spec), (Some(PodDisposition::Foreign), SpecMatches::Baseline))
+            && !self.is_gone()
     }
 
     /// Selected, but never patched.
-    pub(super) const fn is_idle(&self) -> bool {
-        matches!((&self.stand, &self.aim), (Stand::Due { tries: 0, .. }, Aim::Target))
+    pub(super) const fn is_unpatched(&self) -> bool {
+        matches!((&self.progress, &self.goal), (PodProgress::NeedsPatch { tries: 0, .. }, PodGoal::Target))
     }
 
     /// Whether the pod counts toward `--max-in-flight`. A Deferred pod in a rollback does not, because restoring
     /// another pod may free the capacity that it needs.
-    pub(super) const fn is_flying(&self) -> bool {
-        let waits_back = matches!((&self.stand, &self.aim), (Stand::Moving(ResizeState::Deferred(_)), Aim::Baseline));
-        let is_turned = matches!(self.stand, Stand::Due { .. }) && self.seen.busy;
-        matches!(self.stand, Stand::Sent { .. } | Stand::Moving(_)) && !waits_back || is_turned
+    pub(super) const fn is_in_flight(&self) -> bool {
+        let waits_back = matches!(
+            (&self.progress, &self.goal),
+            (PodProgress::Resizing(ResizeState::Deferred(_)), PodGoal::Baseline)
+        );
+        let is_turned = matches!(self.progress, PodProgress::NeedsPatch { .. }) && self.observed.resize_outstanding;
+        matches!(self.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)) && !waits_back || is_turned
     }
 
     /// Whether its rollback or abort is complete.
     pub(super) const fn is_settled(&self) -> bool {
-        let is_over = matches!(self.stand, Stand::Back | Stand::Kept(_) | Stand::Gone(_) | Stand::Foreign(_));
-        let keeps = matches!((&self.stand, &self.aim), (Stand::There { .. }, Aim::Now));
-        (is_over || keeps) && self.lands.is_none()
+        let is_over = matches!(
+            self.progress,
+            PodProgress::Restored | PodProgress::NotRestored(_) | PodProgress::Gone(_) | PodProgress::Foreign(_)
+        );
+        let keeps = matches!((&self.progress, &self.goal), (PodProgress::AtTarget { .. }, PodGoal::Current));
+        (is_over || keeps) && self.lost_patch_until.is_none()
     }
 
     /// Marks a pod without a pending resize as final after an abort.
-    pub(super) fn stay(&mut self) {
-        self.aim = Aim::Now;
-        if let Stand::Due { .. } | Stand::Free | Stand::Barred { .. } = self.stand {
-            self.stand = Stand::There { ready: None, unproven: Some(self.since) };
+    pub(super) fn freeze(&mut self) {
+        self.goal = PodGoal::Current;
+        if let PodProgress::NeedsPatch { .. } | PodProgress::Eligible | PodProgress::Ineligible { .. } = self.progress {
+            self.progress = PodProgress::AtTarget { ready_since: None, awaiting_ready_since: Some(self.since) };
         }
     }
 
     /// Whether an abort left it without the target values.
-    fn keeps_others(&self) -> bool {
-        matches!((&self.stand, &self.aim), (Stand::There { .. }, Aim::Now)) && self.seen.asks != Asks::Target
+    fn is_aborted_off_target(&self) -> bool {
+        matches!((&self.progress, &self.goal), (PodProgress::AtTarget { .. }, PodGoal::Current))
+            && self.observed.spec != SpecMatches::Target
     }
 
     /// Whether it is being restored, or its pending resize is being cancelled.
     pub(super) const fn is_restoring(&self) -> bool {
-        match self.aim {
-            Aim::Nothing | Aim::Target => false,
-            Aim::Now => !matches!(self.stand, Stand::There { .. }),
-            Aim::Baseline | Aim::AsItIs(_) => true,
+        match self.goal {
+            PodGoal::Unchanged | PodGoal::Target => false,
+            PodGoal::Current => !matches!(self.progress, PodProgress::AtTarget { .. }),
+            PodGoal::Baseline | PodGoal::RestoreAbandoned(_) => true,
         }
     }
 
     /// The user-visible state; `None` if the run has not selected the pod.
     pub(super) fn state(&self) -> Option<PodState> {
-        Some(match &self.stand {
-            _ if self.keeps_others() => PodState::Skipped,
-            Stand::Free | Stand::Barred { .. } => return None,
-            Stand::Due { .. } | Stand::Sent { .. } if matches!(self.aim, Aim::AsItIs(_)) => PodState::NotRestored,
-            Stand::Due { .. } | Stand::Sent { .. } => PodState::Chosen,
-            Stand::Moving(state) => shown(state),
-            Stand::There { unproven: None, .. } => PodState::Ready,
-            Stand::There { .. } => PodState::Applied,
-            Stand::Back => PodState::Restored,
-            Stand::Kept(_) => PodState::NotRestored,
-            Stand::Bad(state, _) | Stand::Misfit { state, .. } => *state,
-            Stand::Gone(_) => PodState::Gone,
-            Stand::Foreign(_) => PodState::Foreign,
+        Some(match &self.progress {
+            _ if self.is_aborted_off_target() => PodState::Skipped,
+            PodProgress::Eligible | PodProgress::Ineligible { .. } => return None,
+            PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. }
+                if matches!(self.goal, PodGoal::RestoreAbandoned(_)) =>
+            {
+                PodState::NotRestored
+            }
+            PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. } => PodState::Chosen,
+            PodProgress::Resizing(state) => to_pod_state(state),
+            PodProgress::AtTarget { awaiting_ready_since: None, .. } => PodState::Ready,
+            PodProgress::AtTarget { .. } => PodState::Applied,
+            PodProgress::Restored => PodState::Restored,
+            PodProgress::NotRestored(_) => PodState::NotRestored,
+            PodProgress::Failed(state, _) | PodProgress::DoesNotFit { state, .. } => *state,
+            PodProgress::Gone(_) => PodState::Gone,
+            PodProgress::Foreign(_) => PodState::Foreign,
         })
     }
 
     /// The user-visible state and its message.
-    pub(super) fn shown(&self) -> Option<(PodState, String)> {
-        let words = match (&self.stand, &self.aim) {
-            _ if self.keeps_others() => "left at its current values, with no resize pending".to_owned(),
-            (Stand::Due { .. } | Stand::Sent { .. }, Aim::AsItIs(why))
-            | (Stand::Kept(why) | Stand::Foreign(why), _) => why.to_string(),
-            (Stand::Moving(state), _) => words(state).to_owned(),
-            (Stand::Bad(_, cause) | Stand::Misfit { cause, .. }, _) => cause.words(),
-            (Stand::Gone(why), _) => (*why).to_owned(),
+    pub(super) fn state_and_message(&self) -> Option<(PodState, String)> {
+        let words = match (&self.progress, &self.goal) {
+            _ if self.is_aborted_off_target() => "left at its current values, with no resize pending".to_owned(),
+            (PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. }, PodGoal::RestoreAbandoned(why))
+            | (PodProgress::NotRestored(why) | PodProgress::Foreign(why), _) => why.to_string(),
+            (PodProgress::Resizing(state), _) => kubelet_message(state).to_owned(),
+            (PodProgress::Failed(_, cause) | PodProgress::DoesNotFit { cause, .. }, _) => cause.message(),
+            (PodProgress::Gone(why), _) => (*why).to_owned(),
             _ => String::new(),
         };
         Some((self.state()?, words))
     }
 
     /// Handles the response to its patch. The next reconcile evaluates the result.
-    pub(super) fn answered(&mut self, name: &str, answer: &ResizeAnswer, now: Steady) {
-        let Stand::Sent { tries, turned } = self.stand else { return };
-        if matches!(answer, ResizeAnswer::Lost { .. }) {
-            self.lands = Some(now + SERVER_FORGETS);
+    pub(super) fn handle_response(&mut self, name: &str, answer: &ResizePatchResult, now: ConnectedInstant) {
+        let PodProgress::PatchSent { tries, goal_changed } = self.progress else { return };
+        if matches!(answer, ResizePatchResult::Lost { .. }) {
+            self.lost_patch_until = Some(now + SERVER_REQUEST_TIMEOUT);
         }
-        self.altered |= matches!(answer, ResizeAnswer::Altered { .. });
-        let again = |wait: Duration| Stand::Due { tries: tries + 1, again: Some(now + wait) };
+        self.mutated |= matches!(answer, ResizePatchResult::Mutated { .. });
+        let again = |wait: Duration| PodProgress::NeedsPatch { tries: tries + 1, retry_at: Some(now + wait) };
         let refused = |message: &str, cause: fn(Box<str>, String) -> Cause, state: PodState| {
-            Stand::Bad(state, Box::new(cause(name.into(), message.to_owned())))
+            PodProgress::Failed(state, Box::new(cause(name.into(), message.to_owned())))
         };
-        self.stand = match answer {
+        self.progress = match answer {
             // The response is about a previous goal.
-            _ if turned => Stand::Due { tries: 0, again: None },
-            ResizeAnswer::Accepted => Stand::Moving(ResizeState::Pending),
-            ResizeAnswer::NodeCapacity { message } => {
+            _ if goal_changed => PodProgress::NeedsPatch { tries: 0, retry_at: None },
+            ResizePatchResult::Accepted => PodProgress::Resizing(ResizeState::Pending),
+            ResizePatchResult::NodeCapacity { message } => {
                 refused(message, |pod, message| Cause::Infeasible { pod, message }, PodState::Infeasible)
             }
-            ResizeAnswer::NamespaceLimit { message } => {
+            ResizePatchResult::NamespaceLimit { message } => {
                 refused(message, |pod, message| Cause::NamespaceLimit { pod, message }, PodState::Failed)
             }
-            ResizeAnswer::Refused { message } | ResizeAnswer::Altered { message } => {
+            ResizePatchResult::Refused { message } | ResizePatchResult::Mutated { message } => {
                 refused(message, |pod, message| Cause::Refused { pod, message }, PodState::Failed)
             }
             // The pod watch reports a deletion, and a lost permission stops the process.
-            ResizeAnswer::Gone | ResizeAnswer::Forbidden { .. } => again(Duration::from_secs(1)),
+            ResizePatchResult::Gone | ResizePatchResult::Forbidden { .. } => again(Duration::from_secs(1)),
             // The throttle schedules the retry. Throttled time does not count toward the pod's timeout.
-            ResizeAnswer::TooMany { .. } => {
-                self.began = None;
+            ResizePatchResult::Throttled { .. } => {
+                self.attempt_started = None;
                 again(Duration::ZERO)
             }
-            ResizeAnswer::Busy { .. } | ResizeAnswer::Lost { .. } => again(PATCH_BACKOFF.delay(tries)),
+            ResizePatchResult::Retryable { .. } | ResizePatchResult::Lost { .. } => again(PATCH_BACKOFF.delay(tries)),
         };
     }
 }
 
-pub(super) const fn shown(state: &ResizeState) -> PodState {
+pub(super) const fn to_pod_state(state: &ResizeState) -> PodState {
     match state {
         ResizeState::Pending => PodState::Pending,
         ResizeState::InProgress | ResizeState::Unsettled(_) => PodState::InProgress,
@@ -292,7 +309,7 @@ pub(super) const fn shown(state: &ResizeState) -> PodState {
 }
 
 /// The kubelet's message.
-pub(super) fn words(state: &ResizeState) -> &str {
+pub(super) fn kubelet_message(state: &ResizeState) -> &str {
     if let ResizeState::Deferred(words) | ResizeState::Infeasible(words) | ResizeState::Failed(words) = state {
         words
     } else {

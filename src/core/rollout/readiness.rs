@@ -25,10 +25,10 @@ pub(super) fn unready_container(view: &PodView) -> Option<&str> {
 
 /// Why the step fails, if a resized pod is flapping.
 pub(super) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
-    let sum = &rollout.sum;
+    let sum = &rollout.counts;
     let (losses, uid) = sum.least_stable.as_ref()?;
     // A shared outage may reach the canary first, so a weak comparison requires one more loss.
-    let is_control_stable = sum.control_losses == 0 && sum.free > 0;
+    let is_control_stable = sum.control_losses == 0 && sum.selectable > 0;
     if sum.control_losses >= REPEATED || *losses < REPEATED + u8::from(!is_control_stable) {
         return None;
     }

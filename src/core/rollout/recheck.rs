@@ -1,16 +1,17 @@
 //! The health recheck right before a run makes its values permanent. Hours may have passed at a prompt or before a `resume`.
 
 use super::observation::Observation;
-use super::outcome::{Ending, Stop};
-use super::step::{Out, Rollout, Work, warning};
-use crate::core::adopt::Progress;
+use super::outcome::{RunOutcome, StopReason};
+use super::step::{PendingOutput, ProcessState, Rollout, warning};
+use crate::core::adopt::AdoptionState;
 use crate::core::evidence::recheck::{describe, unhealthy_pods};
 
 impl Rollout {
     /// Ends or stops the run if pods have crashed at its values. A template change that has begun is always completed.
-    pub(super) fn refuse_unhealthy(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
+    pub(super) fn refuse_unhealthy(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let started = &self.run.started;
-        let has_begun = self.work != Work::On || matches!(self.run.adoption, Some(Progress::Begun(_)));
+        let has_begun =
+            self.process != ProcessState::Running || matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
         if has_begun || started.policy.allow_unhealthy {
             return false;
         }
@@ -20,11 +21,11 @@ impl Rollout {
         let Some(message) = describe(&pods) else { return false };
         if self.run.adoption.is_some() {
             out.events.push(warning(format!("not adopted: {message}; `adopt --allow-unhealthy` overrides this")));
-            self.adopting.stop = Some(Stop::Refused { message });
-            self.end(Ending::ValidatedWithoutPersistence, observation.now, out);
+            self.adopting.deferred_stop = Some(StopReason::Refused { message });
+            self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out);
         } else {
             // An interrupted process may have installed a policy, so the run stays open for `rollback` or `abort`.
-            self.stop(Stop::Refused { message }, observation);
+            self.stop(StopReason::Refused { message }, observation);
         }
         true
     }

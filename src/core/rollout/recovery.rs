@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::cause::Cause;
 use crate::core::health::{self, Unhealthy};
-use crate::core::journal::{Intent, Run};
+use crate::core::journal::{RecordedPod, Run};
 use crate::core::pod::PodView;
 use crate::core::resize;
 
@@ -14,12 +14,12 @@ use crate::core::resize;
 pub(super) const STATUS_LAG: Duration = Duration::from_secs(5);
 
 /// Whether the run is recovering a container of this pod.
-pub(super) fn applies(run: &Run, intent: &Intent, view: &PodView) -> bool {
+pub(super) fn applies(run: &Run, intent: &RecordedPod, view: &PodView) -> bool {
     intent.restarts.keys().any(|name| applies_to(run, intent, view, name))
 }
 
 /// The container had terminated before the resize, was last OOM-killed, and gets a higher memory limit.
-fn applies_to(run: &Run, intent: &Intent, view: &PodView, name: &str) -> bool {
+fn applies_to(run: &Run, intent: &RecordedPod, view: &PodView, name: &str) -> bool {
     let change = intent.baseline.get(name).zip(run.started.target.get(name));
     intent.restarts.contains_key(name)
         && change.is_some_and(|(from, to)| resize::raises_memory_limit(from, to))
@@ -27,7 +27,7 @@ fn applies_to(run: &Run, intent: &Intent, view: &PodView, name: &str) -> bool {
 }
 
 /// The cause for an unhealthy pod. The revision is not denied if the new limit may never have been in effect.
-pub(super) fn cause(run: &Run, intent: &Intent, view: &PodView, unhealthy: Unhealthy, server_minor: u32) -> Cause {
+pub(super) fn cause(run: &Run, intent: &RecordedPod, view: &PodView, unhealthy: Unhealthy, server_minor: u32) -> Cause {
     let Unhealthy { container, message } = unhealthy;
     if applies_to(run, intent, view, &container) && resize::may_keep_pod_memory_limit(view, server_minor) {
         let message =

@@ -11,10 +11,10 @@ const TOLERATED: usize = 1;
 
 /// Why the run stops, if its resizes are being reverted.
 pub(super) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
-    let sum = &rollout.sum;
+    let sum = &rollout.counts;
     // Once every pod is selected, stopping spares none: a reverted minority is only reported in the result.
-    let is_systematic = sum.reverted > TOLERATED && (sum.beyond_step > 0 || sum.reverted > sum.taken);
-    let has_no_substitute = sum.reverted > 0 && sum.eligible() + sum.soon == 0;
+    let is_systematic = sum.reverted > TOLERATED && (sum.beyond_step > 0 || sum.reverted > sum.selected);
+    let has_no_substitute = sum.reverted > 0 && sum.eligible() + sum.temporarily_ineligible == 0;
     if !is_systematic && !has_no_substitute {
         return None;
     }
@@ -25,7 +25,7 @@ pub(super) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Optio
     let pods = if sum.reverted == 1 { "1 pod".to_owned() } else { format!("{} pods", sum.reverted) };
     let message =
         format!("{writers} reverted the resize of {pods}: exclude this workload from that controller, then retry");
-    Some(Cause::NothingLeft { message })
+    Some(Cause::NoPodsLeft { message })
 }
 
 /// Names the client that resized a pod, as the subject of a sentence.

@@ -5,40 +5,40 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::effect::Resize;
-use super::observation::{Budget, Observation};
-use super::pod::{Pod, Stand};
+use super::observation::{DisruptionBudget, Observation};
+use super::pod::{PodProgress, TrackedRunPod};
 use super::replace;
-use super::sum::Sum;
+use super::sum::PodCounts;
 use super::values::changes;
 use crate::core::journal::{Run, Stage};
 use crate::core::pod::{PodUid, PodView};
 use crate::core::resize::{self, ResizeState};
 use crate::core::resources::ContainerResources;
 use crate::core::startup::StartupCheck;
-use crate::core::time::Steady;
+use crate::core::time::ConnectedInstant;
 
 /// Maximum resizes in flight per node. A kubelet applies them serially.
-const PER_NODE: usize = 10;
+const MAX_IN_FLIGHT_PER_NODE: usize = 10;
 
 /// Resizes in flight, by node.
-struct Crowd {
+struct NodeSlots {
     nodes: BTreeMap<Arc<str>, usize>,
     /// A rollback ignores the per-node limit.
-    is_urgent: bool,
+    is_rollback: bool,
 }
 
-impl Crowd {
-    fn of(run: &Run, pods: &BTreeMap<PodUid, Pod>, observation: &Observation<'_>) -> Self {
-        let nodes = flying(pods, observation.others.clone());
-        Self { nodes, is_urgent: run.is_rolling_back() }
+impl NodeSlots {
+    fn of(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, observation: &Observation<'_>) -> Self {
+        let nodes = in_flight_by_node(pods, observation.other_runs_in_flight.clone());
+        Self { nodes, is_rollback: run.is_rolling_back() }
     }
 
-    fn has_room(&self, pod: &Pod) -> bool {
+    fn has_slot(&self, pod: &TrackedRunPod) -> bool {
         let count = pod.node.as_ref().and_then(|node| self.nodes.get(node));
-        self.is_urgent || count.is_none_or(|count| *count < PER_NODE)
+        self.is_rollback || count.is_none_or(|count| *count < MAX_IN_FLIGHT_PER_NODE)
     }
 
-    fn add(&mut self, pod: &Pod) {
+    fn add(&mut self, pod: &TrackedRunPod) {
         if let Some(node) = &pod.node {
             *self.nodes.entry(Arc::clone(node)).or_default() += 1;
         }
@@ -47,80 +47,83 @@ impl Crowd {
 
 /// The limits that block otherwise sendable patches.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct HeldBack {
+pub(super) struct PatchBlockers {
     pub by_unavailable: bool,
     pub by_budget: bool,
     /// Why the PDB will never allow a restart, if so.
-    pub for_good: Option<String>,
+    pub permanent: Option<String>,
 }
 
 /// The patches to send now.
 #[derive(Debug, Default)]
-pub(super) struct Sending {
+pub(super) struct PatchBatch {
     pub resizes: Vec<Resize>,
-    pub held: HeldBack,
+    pub blockers: PatchBlockers,
 }
 
 /// `concurrency` is the limit on concurrent requests.
-pub(super) fn next(
+pub(super) fn next_patches(
     run: &Run,
-    pods: &BTreeMap<PodUid, Pod>,
-    sum: &Sum,
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    sum: &PodCounts,
     concurrency: usize,
     observation: &Observation<'_>,
-) -> Sending {
-    let mut out = Sending::default();
+) -> PatchBatch {
+    let mut out = PatchBatch::default();
     let policy = &run.started.policy;
-    let request_slots = concurrency.saturating_sub(sum.sending);
-    let mut slots = policy.max_in_flight.saturating_sub(sum.flying);
-    let mut resends = sum.turning;
-    if sum.due == 0 || request_slots == 0 || slots == 0 && resends == 0 {
+    let request_slots = concurrency.saturating_sub(sum.requests_in_flight);
+    let mut slots = policy.max_in_flight.saturating_sub(sum.in_flight);
+    let mut resends = sum.resends;
+    if sum.needs_patch == 0 || request_slots == 0 || slots == 0 && resends == 0 {
         return out;
     }
     // No restarts while an evicted pod awaits its replacement.
-    let is_replacing = !run.is_rolling_back() && replace::waited(run, pods, observation).is_some();
-    let mut restart_slots = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.away) };
+    let is_replacing = !run.is_rolling_back() && replace::awaited_eviction(run, pods, observation).is_some();
+    let mut restart_slots = if is_replacing { 0 } else { policy.max_unavailable.saturating_sub(sum.unavailable) };
     if run.is_rolling_back() {
         // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
-        let missing = replace::missing(run, pods, observation) + usize::from(lacks_replacement(run, observation));
+        let missing =
+            replace::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
         let rest = restart_slots.saturating_sub(missing);
-        restart_slots = restart_slots.min(rest.max(usize::from(sum.away == 0)));
+        restart_slots = restart_slots.min(rest.max(usize::from(sum.unavailable == 0)));
     }
     let mut budget = match &observation.budget {
-        Budget::Unknown | Budget::Unreadable { .. } | Budget::Hopeless { .. } => 0,
-        Budget::Unlimited => usize::MAX,
+        DisruptionBudget::Unknown | DisruptionBudget::Unreadable { .. } | DisruptionBudget::NeverAllows { .. } => 0,
+        DisruptionBudget::Unlimited => usize::MAX,
         // The PDB still counts a pod that is about to restart as healthy.
-        Budget::Limited { allowed, .. } => allowed.saturating_sub(sum.leaving),
+        DisruptionBudget::Limited { allowed, .. } => allowed.saturating_sub(sum.about_to_restart),
     };
-    let mut node_slots = Crowd::of(run, pods, observation);
-    let template = observation.workload.own();
-    let mut unpatched = sum.idle - sum.over;
-    for (uid, pod, again) in in_turn(run, pods) {
+    let mut node_slots = NodeSlots::of(run, pods, observation);
+    let template = observation.workload.pod_level();
+    let mut unpatched = sum.unpatched - sum.surplus;
+    for (uid, pod, again) in patch_queue(run, pods) {
         if out.resizes.len() == request_slots || slots == 0 && resends == 0 {
             break;
         }
-        let is_resend = pod.seen.busy;
-        if pod.is_idle() && unpatched == 0 {
+        let is_resend = pod.observed.resize_outstanding;
+        if pod.is_unpatched() && unpatched == 0 {
             continue;
         }
         resends -= usize::from(is_resend);
-        if !is_resend && (slots == 0 || !node_slots.has_room(pod)) || again.is_some_and(|at| at > observation.steady) {
+        if !is_resend && (slots == 0 || !node_slots.has_slot(pod))
+            || again.is_some_and(|at| at > observation.connected_now)
+        {
             continue;
         }
         let Some(view) = observation.pods.get(uid) else {
             continue;
         };
-        let Some(changes) = due(run, uid, pod, view) else { continue };
+        let Some(changes) = pending_changes(run, uid, pod, view) else { continue };
         let restarts = restarts(view, &changes);
         // Restarting an unready pod is not a disruption.
-        if restarts && view.is_ready() && !pod.away {
+        if restarts && view.is_ready() && !pod.unavailable {
             if budget == 0 {
-                out.held.for_good = observation.budget.hopeless();
-                out.held.by_budget = true;
+                out.blockers.permanent = observation.budget.permanent_block();
+                out.blockers.by_budget = true;
                 continue;
             }
             if restart_slots == 0 {
-                out.held.by_unavailable = true;
+                out.blockers.by_unavailable = true;
                 continue;
             }
             restart_slots -= 1;
@@ -130,16 +133,19 @@ pub(super) fn next(
             node_slots.add(pod);
             slots -= 1;
         }
-        unpatched -= usize::from(pod.is_idle());
+        unpatched -= usize::from(pod.is_unpatched());
         out.resizes.push(Resize { restarts, ..Resize::new(view, changes, &template) });
     }
     out
 }
 
 /// Adds this run's resizes in flight to `others`, by node. A Deferred resize does not occupy the kubelet.
-pub(super) fn flying(pods: &BTreeMap<PodUid, Pod>, others: BTreeMap<Arc<str>, usize>) -> BTreeMap<Arc<str>, usize> {
-    let is_deferred = |pod: &Pod| matches!(pod.stand, Stand::Moving(ResizeState::Deferred(_)));
-    let flying = pods.values().filter(|pod| pod.is_flying() && !is_deferred(pod));
+pub(super) fn in_flight_by_node(
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    others: BTreeMap<Arc<str>, usize>,
+) -> BTreeMap<Arc<str>, usize> {
+    let is_deferred = |pod: &TrackedRunPod| matches!(pod.progress, PodProgress::Resizing(ResizeState::Deferred(_)));
+    let flying = pods.values().filter(|pod| pod.is_in_flight() && !is_deferred(pod));
     flying.filter_map(|pod| pod.node.clone()).fold(others, |mut nodes, node| {
         *nodes.entry(node).or_default() += 1;
         nodes
@@ -156,14 +162,14 @@ fn lacks_replacement(run: &Run, observation: &Observation<'_>) -> bool {
 }
 
 /// The pods that need a patch, in priority order, each with the end of its backoff.
-fn in_turn<'a>(
+fn patch_queue<'a>(
     run: &Run,
-    pods: &'a BTreeMap<PodUid, Pod>,
-) -> impl Iterator<Item = (&'a PodUid, &'a Pod, Option<Steady>)> {
+    pods: &'a BTreeMap<PodUid, TrackedRunPod>,
+) -> impl Iterator<Item = (&'a PodUid, &'a TrackedRunPod, Option<ConnectedInstant>)> {
     let mut queues = [const { Vec::new() }; 3];
     for (uid, pod) in pods {
-        if let Stand::Due { again, .. } = pod.stand {
-            queues[turn_of(run, uid, pod)].push((uid, pod, again));
+        if let PodProgress::NeedsPatch { retry_at, .. } = pod.progress {
+            queues[patch_priority(run, uid, pod)].push((uid, pod, retry_at));
         }
     }
     queues.into_iter().flatten()
@@ -171,11 +177,11 @@ fn in_turn<'a>(
 
 /// Patch priority: first pods with an outstanding resize, which might still be applied, then the pod that failed the
 /// run.
-fn turn_of(run: &Run, uid: &PodUid, pod: &Pod) -> usize {
-    let name = || run.intents.get(uid).map(|intent| &*intent.name);
+fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
+    let name = || run.pods.get(uid).map(|intent| &*intent.name);
     let failed =
         || matches!(&run.stage, Stage::RollingBack { cause, .. } if cause.pod().is_some() && cause.pod() == name());
-    if pod.seen.busy {
+    if pod.observed.resize_outstanding {
         0
     } else if failed() {
         1
@@ -188,14 +194,15 @@ fn turn_of(run: &Run, uid: &PodUid, pod: &Pod) -> usize {
 fn restarts(view: &PodView, changes: &ContainerResources) -> bool {
     changes.iter().filter_map(|(name, block)| Some((view.containers.get(name.as_str())?, block))).any(
         |(container, block)| {
-            let has = if view.resize_pending.is_some() { resize::given(container) } else { container.desired };
+            let has =
+                if view.resize_pending.is_some() { resize::applied_resources(container) } else { container.desired };
             container.restarts_for(&block.changes_from(&has))
         },
     )
 }
 
 /// The keys to patch, if any.
-fn due(run: &Run, uid: &PodUid, pod: &Pod, view: &PodView) -> Option<ContainerResources> {
-    let changes = changes(run, run.intents.get(uid)?, view, &pod.aim);
+fn pending_changes(run: &Run, uid: &PodUid, pod: &TrackedRunPod, view: &PodView) -> Option<ContainerResources> {
+    let changes = changes(run, run.pods.get(uid)?, view, &pod.goal);
     (!changes.is_empty()).then_some(changes)
 }

@@ -8,36 +8,36 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::adopt::Adopting;
-use super::analyze::Progress;
+use super::adopt::AdoptionProgress;
+use super::analyze::AnalysisProgress;
 use super::cause::Cause;
 use super::choose;
 use super::effect::{Effect, Resize};
 use super::event::{Event, Level, PodEvent, PodState};
-use super::look::{self, Scene};
-use super::observation::{Command, Observation, ResizeAnswer};
-use super::outcome::{Conclusion, Stop};
-use super::pace::Pace;
-use super::persist::{Displaced, Stands};
-use super::pod::{Pod, Stand};
+use super::look::{self, PodReconciler};
+use super::observation::{Command, Observation, ResizePatchResult};
+use super::outcome::{Conclusion, StopReason};
+use super::pace::PatchThrottle;
+use super::persist::{Displaced, RestoreState};
+use super::pod::{PodProgress, TrackedRunPod};
 use super::replace;
 use super::result::result;
-use super::send::{self, HeldBack};
+use super::send::{self, PatchBlockers};
 use super::startup::StartupState;
-use super::sum::Sum;
-use super::wait::waiting;
+use super::sum::PodCounts;
+use super::wait::current_wait;
 use super::waiting::WaitingOn;
 use crate::core::adopt;
-use crate::core::analysis::evaluator::Question;
+use crate::core::analysis::evaluator::QuerySet;
 use crate::core::eviction::objects::Target;
 use crate::core::journal::RunSummary;
-use crate::core::journal::{Entry, Fate, LeftAlone, Record, Run, Stage};
-use crate::core::persist::{Kept, Order};
+use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Record, Run, Stage};
+use crate::core::persist::{PersistOutcome, PersistRequest};
 use crate::core::pod::PodUid;
 use crate::core::preemption;
 use crate::core::resources::ContainerResources;
 use crate::core::startup::trial;
-use crate::core::time::{Limits, Steady, elapsed};
+use crate::core::time::{ConnectedInstant, Deadlines, elapsed};
 use crate::core::workload::WorkloadRef;
 
 /// A run driven by this process: its recorded state plus the state of each pod.
@@ -46,45 +46,45 @@ pub struct Rollout {
     pub workload: WorkloadRef,
     pub run: Run,
     pub(super) server_minor: u32,
-    pub(super) pods: BTreeMap<PodUid, Pod>,
+    pub(super) pods: BTreeMap<PodUid, TrackedRunPod>,
     /// Recomputed from `pods` after each change.
-    pub(super) sum: Sum,
+    pub(super) counts: PodCounts,
     /// The start of the current stage, as recorded and in connected time.
-    pub(super) stage: (Timestamp, Steady),
+    pub(super) stage_start: (Timestamp, ConnectedInstant),
     /// Since when no pod has been eligible.
-    pub(super) empty: Option<Steady>,
-    pub(super) work: Work,
-    pub(super) pace: Pace,
+    pub(super) no_pods_since: Option<ConnectedInstant>,
+    pub(super) process: ProcessState,
+    pub(super) throttle: PatchThrottle,
     /// Analysis state that is not recorded.
-    pub(super) analysis: Option<Progress>,
-    pub(super) adopting: Adopting,
+    pub(super) analysis: Option<AnalysisProgress>,
+    pub(super) adopting: AdoptionProgress,
     pub(super) startup: StartupState,
     /// The earlier runs, for the health recheck.
     pub(super) history: Vec<RunSummary>,
     /// Values that earlier runs may have left on pods, with their run numbers, newest first.
-    pub(super) earlier: Vec<(u32, ContainerResources)>,
+    pub(super) earlier_values: Vec<(u32, ContainerResources)>,
     /// An earlier run's admission policy, to reinstall on rollback.
-    pub(super) displaced: Option<Displaced>,
+    pub(super) removed_policy: Option<Displaced>,
 }
 
 /// The lifecycle of this process within the run.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Work {
-    On,
+pub(super) enum ProcessState {
+    Running,
     /// Waiting for the response to a persistence or adoption request.
-    Ordered,
+    AwaitingPersistence,
     /// Sends nothing new, and stops once no request is in flight.
     Stopping {
-        why: Stop,
-        since: Steady,
+        why: StopReason,
+        since: ConnectedInstant,
     },
-    Over(Conclusion),
+    Finished(Conclusion),
 }
 
 /// The outcome of one reconcile.
 #[must_use = "the run stalls unless the effects are performed"]
 #[derive(Debug)]
-pub struct Step {
+pub struct ReconcileOutput {
     pub rollout: Rollout,
     /// In order. `Record` comes first and must succeed before any other effect runs.
     pub effects: Vec<Effect>,
@@ -98,58 +98,63 @@ pub struct Step {
 
 /// The output accumulated during a reconcile.
 #[derive(Debug)]
-pub(super) struct Out {
+pub(super) struct PendingOutput {
     pub entries: Vec<Entry>,
     pub resizes: Vec<Resize>,
     pub evictions: Vec<Target>,
     pub events: Vec<Event>,
     /// Prometheus queries.
-    pub questions: Option<Vec<Question>>,
+    pub queries: Option<Vec<QuerySet>>,
     /// The persistence request, after validation.
-    pub order: Option<Order>,
+    pub persist_request: Option<PersistRequest>,
     /// The adoption request, followed by the response to the previous one.
-    pub template: Option<adopt::Order>,
-    pub adopted: Option<adopt::Answer>,
-    pub lets_go: bool,
+    pub adopt_request: Option<adopt::AdoptionOrder>,
+    pub adopt_response: Option<adopt::AdoptionOutcome>,
+    pub stop_awaiting_deploy: bool,
     pub startup: Option<trial::Request>,
     /// Run-level deadlines. Each pod tracks its own.
-    pub limits: Limits,
+    pub deadlines: Deadlines,
 }
 
 /// Reconciles once: returns the next rollout and the effects to perform.
-pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
-    let mut out = Out {
+pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> ReconcileOutput {
+    let mut out = PendingOutput {
         entries: Vec::new(),
         resizes: Vec::new(),
         evictions: Vec::new(),
         events: Vec::new(),
-        questions: None,
-        order: None,
-        template: None,
-        adopted: match &observation.kept {
-            Some(Kept::Template(answer)) => Some(answer.clone()),
+        queries: None,
+        persist_request: None,
+        adopt_request: None,
+        adopt_response: match &observation.persist_outcome {
+            Some(PersistOutcome::Template(answer)) => Some(answer.clone()),
             _ => None,
         },
-        lets_go: false,
+        stop_awaiting_deploy: false,
         startup: None,
-        limits: Limits::at(observation.steady),
+        deadlines: Deadlines::at(observation.connected_now),
     };
-    let mut blockers = HeldBack::default();
+    let mut blockers = PatchBlockers::default();
     if !rollout.is_over() {
         rollout.startup.receive(observation);
-        let responded = rollout.hear(observation, &mut out);
-        rollout.obey(observation, &mut out);
-        if observation.blind.is_none() && !rollout.is_over() {
-            rollout.see(responded, observation, &mut out);
+        let responded = rollout.handle_responses(observation, &mut out);
+        rollout.handle_command(observation, &mut out);
+        if observation.outage.is_none() && !rollout.is_over() {
+            rollout.reconcile_changed_pods(responded, observation, &mut out);
             rollout.check_stability(observation, &mut out);
-            rollout.proceed(observation, &mut out);
+            rollout.advance_stages(observation, &mut out);
             blockers = rollout.send(observation, &mut out);
         }
-        rollout.stop_when_quiet(observation, &mut out);
+        rollout.stop_when_drained(observation, &mut out);
     }
-    let waiting = waiting(&rollout, observation, &blockers);
-    let until =
-        rollout.sum.until.into_iter().chain(out.limits.next()).filter(|until| *until > observation.steady).min();
+    let waiting = current_wait(&rollout, observation, &blockers);
+    let until = rollout
+        .counts
+        .deadline
+        .into_iter()
+        .chain(out.deadlines.next())
+        .filter(|until| *until > observation.connected_now)
+        .min();
     let mut effects = Vec::new();
     if !out.entries.is_empty() {
         effects.push(Effect::Record(out.entries));
@@ -157,22 +162,22 @@ pub fn step(mut rollout: Rollout, observation: &Observation<'_>) -> Step {
     effects.extend(out.resizes.into_iter().map(Effect::Resize));
     effects.extend(blockers.by_budget.then_some(Effect::ReadBudgets));
     effects.extend(out.evictions.into_iter().map(Effect::Evict));
-    effects.extend(out.questions.map(Effect::Ask));
-    effects.extend(out.order.map(|order| Effect::Keep(Box::new(order))));
-    effects.extend(out.template.map(|order| Effect::Adopt(Box::new(order))));
+    effects.extend(out.queries.map(Effect::QueryMetrics));
+    effects.extend(out.persist_request.map(|order| Effect::Persist(Box::new(order))));
+    effects.extend(out.adopt_request.map(|order| Effect::Adopt(Box::new(order))));
     effects.extend(out.startup.map(|request| Effect::Startup(Box::new(request))));
-    effects.extend(out.lets_go.then_some(Effect::LetGo));
-    let conclusion = match &rollout.work {
-        Work::Over(conclusion) => Some(conclusion.clone()),
-        Work::On | Work::Ordered | Work::Stopping { .. } => None,
+    effects.extend(out.stop_awaiting_deploy.then_some(Effect::StopAwaitingDeploy));
+    let conclusion = match &rollout.process {
+        ProcessState::Finished(conclusion) => Some(conclusion.clone()),
+        ProcessState::Running | ProcessState::AwaitingPersistence | ProcessState::Stopping { .. } => None,
     };
     if let Some(conclusion) = &conclusion {
         out.events.push(Event::Result(Box::new(result(&rollout, conclusion, observation))));
     }
     let wake_after = until
-        .filter(|_| conclusion.is_none() && observation.blind.is_none())
-        .map(|until| until.since(observation.steady));
-    Step { rollout, effects, events: out.events, waiting, wake_after, conclusion }
+        .filter(|_| conclusion.is_none() && observation.outage.is_none())
+        .map(|until| until.since(observation.connected_now));
+    ReconcileOutput { rollout, effects, events: out.events, waiting, wake_after, conclusion }
 }
 
 impl Rollout {
@@ -183,137 +188,144 @@ impl Rollout {
             run,
             server_minor,
             pods: BTreeMap::new(),
-            sum: Sum::default(),
-            stage: (Timestamp::MIN, Steady::default()),
-            empty: None,
-            work: Work::On,
-            pace: Pace::Full,
+            counts: PodCounts::default(),
+            stage_start: (Timestamp::MIN, ConnectedInstant::default()),
+            no_pods_since: None,
+            process: ProcessState::Running,
+            throttle: PatchThrottle::Unthrottled,
             analysis: None,
-            adopting: Adopting::default(),
+            adopting: AdoptionProgress::default(),
             startup: StartupState::default(),
             history: Vec::new(),
-            earlier: Vec::new(),
-            displaced: None,
+            earlier_values: Vec::new(),
+            removed_policy: None,
         }
     }
 
     /// Adds the history of earlier runs: the values they left and the policy that persisted them.
     #[must_use]
-    pub fn after_runs_of(mut self, record: &Record) -> Self {
-        self.earlier = record.left_on_pods();
-        self.history.clone_from(&record.folded.runs);
-        self.displaced = record.kept_before(&self.workload).map(|order| Displaced { order, stands: Stands::Away });
+    pub fn with_history(mut self, record: &Record) -> Self {
+        self.earlier_values = record.left_on_pods();
+        self.history.clone_from(&record.compacted.runs);
+        self.removed_policy = record
+            .earlier_persist_request(&self.workload)
+            .map(|order| Displaced { order, state: RestoreState::Removed });
         self
     }
 
     /// Whether the scheduler can preempt other pods for a resize.
-    pub const fn ends_others(&self) -> bool {
-        self.server_minor >= preemption::SINCE
+    pub const fn can_preempt(&self) -> bool {
+        self.server_minor >= preemption::RESIZE_PREEMPTION_SINCE
     }
 
     /// Whether preemption is possible but not allowed.
-    pub const fn spares_others(&self) -> bool {
-        self.ends_others() && !self.run.started.policy.allow_preemption
+    pub const fn forbids_preemption(&self) -> bool {
+        self.can_preempt() && !self.run.started.policy.allow_preemption
     }
 
     /// Resizes in flight, by node.
-    pub fn flying(&self) -> BTreeMap<Arc<str>, usize> {
-        send::flying(&self.pods, BTreeMap::new())
+    pub fn in_flight(&self) -> BTreeMap<Arc<str>, usize> {
+        send::in_flight_by_node(&self.pods, BTreeMap::new())
     }
 
     const fn is_over(&self) -> bool {
-        matches!(self.work, Work::Over(_))
+        matches!(self.process, ProcessState::Finished(_))
     }
 
-    pub(super) const fn is_working(&self) -> bool {
-        matches!(self.work, Work::On | Work::Ordered)
+    pub(super) const fn is_running(&self) -> bool {
+        matches!(self.process, ProcessState::Running | ProcessState::AwaitingPersistence)
     }
 
     /// Emits an entry and applies it exactly as a resume would replay it.
-    pub(super) fn record(&mut self, out: &mut Out, entry: Entry, now: Timestamp) {
+    pub(super) fn record(&mut self, out: &mut PendingOutput, entry: Entry, now: Timestamp) {
         self.run.apply(entry.clone(), now).expect("the state machine emits only valid entries");
         out.entries.push(entry);
     }
 
-    pub(super) fn stop(&mut self, why: Stop, observation: &Observation<'_>) {
-        let since = if let Work::Stopping { since, .. } = self.work { since } else { observation.steady };
-        self.work = Work::Stopping { why, since };
+    pub(super) fn stop(&mut self, why: StopReason, observation: &Observation<'_>) {
+        let since =
+            if let ProcessState::Stopping { since, .. } = self.process { since } else { observation.connected_now };
+        self.process = ProcessState::Stopping { why, since };
     }
 
     /// The stage's recorded start in connected time. Time before this process started counts as elapsed.
-    pub(super) fn stage_since(&mut self, recorded: Timestamp, observation: &Observation<'_>) -> Steady {
-        if self.stage.0 != recorded {
-            self.stage = (recorded, observation.steady.before(elapsed(recorded, observation.now)));
+    pub(super) fn stage_since(&mut self, recorded: Timestamp, observation: &Observation<'_>) -> ConnectedInstant {
+        if self.stage_start.0 != recorded {
+            self.stage_start = (recorded, observation.connected_now.before(elapsed(recorded, observation.now)));
         }
-        self.stage.1
+        self.stage_start.1
     }
 
     /// Handles the resize responses and returns the affected pods.
-    fn hear(&mut self, observation: &Observation<'_>, out: &mut Out) -> BTreeSet<PodUid> {
+    fn handle_responses(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> BTreeSet<PodUid> {
         let mut responded = BTreeSet::new();
-        for (uid, answer) in &observation.answers {
-            if let ResizeAnswer::Forbidden { message } = answer {
-                self.stop(Stop::Refused { message: message.clone() }, observation);
+        for (uid, answer) in &observation.responses {
+            if let ResizePatchResult::Forbidden { message } = answer {
+                self.stop(StopReason::Refused { message: message.clone() }, observation);
             }
-            if let ResizeAnswer::TooMany { wait, .. } = answer {
-                if self.pace == Pace::Full {
+            if let ResizePatchResult::Throttled { wait, .. } = answer {
+                if self.throttle == PatchThrottle::Unthrottled {
                     let message = "the API server is throttling requests: sending patches more slowly".to_owned();
                     out.events.push(Event::Notice { level: Level::Info, message });
                 }
-                self.pace = self.pace.slowed(self.sum.sending, observation.steady, observation.steady + *wait);
+                self.throttle = self.throttle.throttled(
+                    self.counts.requests_in_flight,
+                    observation.connected_now,
+                    observation.connected_now + *wait,
+                );
             }
-            let (Some(mut pod), Some(intent)) = (self.pods.get(uid).cloned(), self.run.intents.get(uid)) else {
+            let (Some(mut pod), Some(intent)) = (self.pods.get(uid).cloned(), self.run.pods.get(uid)) else {
                 continue;
             };
-            let before = pod.shown();
-            pod.answered(&intent.name, answer, observation.steady);
-            pod.until = Some(observation.steady);
-            out.events.extend(self.told(uid, &pod, before.as_ref(), observation));
+            let before = pod.state_and_message();
+            pod.handle_response(&intent.name, answer, observation.connected_now);
+            pod.deadline = Some(observation.connected_now);
+            out.events.extend(self.pod_event(uid, &pod, before.as_ref(), observation));
             self.pods.insert(uid.clone(), pod);
             responded.insert(uid.clone());
         }
-        if observation.blind.is_some() && !responded.is_empty() {
+        if observation.outage.is_some() && !responded.is_empty() {
             // Reconcile them as soon as the connection is back.
-            self.sum.until = Some(observation.steady);
+            self.counts.deadline = Some(observation.connected_now);
         }
         responded
     }
 
     /// The event for a pod whose user-visible state changed.
-    fn told(
+    fn pod_event(
         &self,
         uid: &PodUid,
-        pod: &Pod,
+        pod: &TrackedRunPod,
         before: Option<&(PodState, String)>,
         observation: &Observation<'_>,
     ) -> Option<Event> {
-        let (state, message) = pod.shown().filter(|shown| before != Some(shown))?;
-        let intent = self.run.intents.get(uid)?;
-        let step = if let Fate::Taken { step } = intent.fate { step } else { 0 };
+        let (state, message) = pod.state_and_message().filter(|shown| before != Some(shown))?;
+        let intent = self.run.pods.get(uid)?;
+        let step = if let PodDisposition::Selected { step } = intent.disposition { step } else { 0 };
         let node = observation.pods.get(uid).and_then(|view| view.node.clone());
         let restoring = pod.is_restoring();
         Some(Event::Pod(PodEvent { name: intent.name.clone(), node, step, state, message, restoring }))
     }
 
-    fn obey(&mut self, observation: &Observation<'_>, out: &mut Out) {
+    fn handle_command(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let stop = match &observation.command {
             None => return,
-            Some(Command::Interrupt { signal }) => Stop::Interrupted { signal: *signal },
-            Some(Command::TimedOut) => Stop::TimedOut,
-            Some(Command::Refused { message }) => Stop::Refused { message: message.clone() },
-            Some(Command::Supersede { by }) => Stop::SupersedeWished { by: by.clone() },
+            Some(Command::Interrupt { signal }) => StopReason::Interrupted { signal: *signal },
+            Some(Command::TimedOut) => StopReason::TimedOut,
+            Some(Command::Refused { message }) => StopReason::Refused { message: message.clone() },
+            Some(Command::Supersede { by }) => StopReason::SupersedeRequested { by: by.clone() },
             Some(Command::RollBack { by }) => {
-                if !matches!(self.run.stage, Stage::RollingBack { keeps: false, .. }) {
-                    self.roll_back(Cause::Asked { by: by.clone() }, observation, out);
+                if !matches!(self.run.stage, Stage::RollingBack { is_abort: false, .. }) {
+                    self.roll_back(Cause::Requested { by: by.clone() }, observation, out);
                 }
                 return;
             }
             Some(Command::Abort { by }) => return self.abort(by, observation, out),
         };
         // Do not stop while the workload may be paused for adoption.
-        if self.work == Work::Ordered && self.run.adoption.is_some() {
-            self.adopting.stop = Some(stop);
-            out.lets_go = true;
+        if self.process == ProcessState::AwaitingPersistence && self.run.adoption.is_some() {
+            self.adopting.deferred_stop = Some(stop);
+            out.stop_awaiting_deploy = true;
             return;
         }
         self.stop(stop, observation);
@@ -321,47 +333,65 @@ impl Rollout {
 
     /// Reconciles the pods that changed, reached a deadline or are in `responded`, and records the pods that the run
     /// excludes.
-    fn see(&mut self, responded: BTreeSet<PodUid>, observation: &Observation<'_>, out: &mut Out) {
-        let due = |(uid, pod): (&PodUid, &Pod)| {
-            let is_due = pod.until.is_some_and(|until| until <= observation.steady);
+    fn reconcile_changed_pods(
+        &mut self,
+        responded: BTreeSet<PodUid>,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) {
+        let due = |(uid, pod): (&PodUid, &TrackedRunPod)| {
+            let is_due = pod.deadline.is_some_and(|until| until <= observation.connected_now);
             is_due.then(|| uid.clone())
         };
         let mut uids = match observation.changed.filter(|_| !self.pods.is_empty()) {
-            None => self.run.intents.keys().chain(observation.pods.keys()).chain(self.pods.keys()).cloned().collect(),
-            Some(changed) if self.sum.until.is_some_and(|until| until <= observation.steady) => {
+            None => self.run.pods.keys().chain(observation.pods.keys()).chain(self.pods.keys()).cloned().collect(),
+            Some(changed) if self.counts.deadline.is_some_and(|until| until <= observation.connected_now) => {
                 changed.iter().cloned().chain(self.pods.iter().filter_map(due)).collect()
             }
             Some(changed) => changed.clone(),
         };
         uids.extend(responded);
-        self.look_at(uids, observation, out);
+        self.reconcile_pods(uids, observation, out);
     }
 
-    pub(super) fn look_at(&mut self, uids: BTreeSet<PodUid>, observation: &Observation<'_>, out: &mut Out) {
+    pub(super) fn reconcile_pods(
+        &mut self,
+        uids: BTreeSet<PodUid>,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) {
         if uids.is_empty() {
             return;
         }
-        let reconciler = Scene {
+        let reconciler = PodReconciler {
             run: &self.run,
             workload: observation.workload,
-            now: observation.steady,
+            now: observation.connected_now,
             server_minor: self.server_minor,
         };
-        let mut excluded =
-            [(LeftAlone::Foreign, Vec::new()), (LeftAlone::Skipped, Vec::new()), (LeftAlone::Evicted, Vec::new())];
+        let mut excluded = [
+            (ExclusionReason::Foreign, Vec::new()),
+            (ExclusionReason::Skipped, Vec::new()),
+            (ExclusionReason::Evicted, Vec::new()),
+        ];
         for uid in uids {
             let view = observation.pods.get(&uid);
             let before = self.pods.get(&uid);
-            let Some(pod) = look::look(reconciler, &uid, view, before) else {
+            let Some(pod) = look::reconcile_pod(reconciler, &uid, view, before) else {
                 self.pods.remove(&uid);
                 continue;
             };
-            out.events.extend(self.told(&uid, &pod, before.and_then(Pod::shown).as_ref(), observation));
-            match (&pod.stand, pod.fate) {
-                (Stand::Foreign(_), Some(Fate::Foreign)) => {}
-                (Stand::Foreign(_), _) => excluded[0].1.push(uid.clone()),
-                (Stand::Misfit { leaves: true, .. }, _) => excluded[2].1.push(uid.clone()),
-                (Stand::Misfit { .. }, _) => excluded[1].1.push(uid.clone()),
+            out.events.extend(self.pod_event(
+                &uid,
+                &pod,
+                before.and_then(TrackedRunPod::state_and_message).as_ref(),
+                observation,
+            ));
+            match (&pod.progress, pod.disposition) {
+                (PodProgress::Foreign(_), Some(PodDisposition::Foreign)) => {}
+                (PodProgress::Foreign(_), _) => excluded[0].1.push(uid.clone()),
+                (PodProgress::DoesNotFit { evict: true, .. }, _) => excluded[2].1.push(uid.clone()),
+                (PodProgress::DoesNotFit { .. }, _) => excluded[1].1.push(uid.clone()),
                 _ => {}
             }
             self.pods.insert(uid, pod);
@@ -369,65 +399,67 @@ impl Rollout {
         let mut again = BTreeSet::new();
         for (why, pods) in excluded.into_iter().filter(|(_, pods)| !pods.is_empty()) {
             again.extend(pods.iter().cloned());
-            self.record(out, Entry::LeftAlone { why, pods }, observation.now);
+            self.record(out, Entry::PodsExcluded { why, pods }, observation.now);
         }
-        self.sum = Sum::of(&self.pods, &self.run);
-        self.look_at(again, observation, out);
+        self.counts = PodCounts::of(&self.pods, &self.run);
+        self.reconcile_pods(again, observation, out);
     }
 
-    fn send(&mut self, observation: &Observation<'_>, out: &mut Out) -> HeldBack {
-        if !matches!(self.work, Work::On) {
-            return HeldBack::default();
+    fn send(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> PatchBlockers {
+        if !matches!(self.process, ProcessState::Running) {
+            return PatchBlockers::default();
         }
-        let now = observation.steady;
-        let concurrency = self.pace.at_once(now, &mut out.limits);
-        let sending = send::next(&self.run, &self.pods, &self.sum, concurrency, observation);
-        if let Some(why) = &sending.held.for_good {
+        let now = observation.connected_now;
+        let concurrency = self.throttle.concurrency(now, &mut out.deadlines);
+        let sending = send::next_patches(&self.run, &self.pods, &self.counts, concurrency, observation);
+        if let Some(why) = &sending.blockers.permanent {
             let message = format!("a pod would restart, and {why}");
-            self.stop(Stop::Refused { message }, observation);
+            self.stop(StopReason::Refused { message }, observation);
         }
         for resize in &sending.resizes {
             let Some(pod) = self.pods.get_mut(&resize.uid) else { continue };
-            let tries = if let Stand::Due { tries, .. } = pod.stand { tries } else { 0 };
-            (pod.stand, pod.until) = (Stand::Sent { tries, turned: false }, None);
-            pod.away |= resize.restarts;
-            pod.began.get_or_insert(now);
+            let tries = if let PodProgress::NeedsPatch { tries, .. } = pod.progress { tries } else { 0 };
+            (pod.progress, pod.deadline) = (PodProgress::PatchSent { tries, goal_changed: false }, None);
+            pod.unavailable |= resize.restarts;
+            pod.attempt_started.get_or_insert(now);
         }
         // Record the restart counts again, so that restarts from before the resize are not attributed to it.
-        let candidates = if self.sum.restarted > 0 { Some(&self.pods) } else { None };
+        let candidates = if self.counts.restarted > 0 { Some(&self.pods) } else { None };
         let restarted = candidates.into_iter().flatten();
-        let restarted = restarted.filter(|(_, pod)| pod.seen.restarted && !matches!(pod.stand, Stand::Due { .. }));
+        let restarted = restarted
+            .filter(|(_, pod)| pod.observed.restarted && !matches!(pod.progress, PodProgress::NeedsPatch { .. }));
         let restarted = restarted.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if let Stage::Stepping { step } = self.run.stage
             && !restarted.is_empty()
         {
-            let (entry, _) = choose::taken(&self.run, step, self.sum.touched(), &restarted, observation.pods);
+            let (entry, _) =
+                choose::selection_entry(&self.run, step, self.counts.touched(), &restarted, observation.pods);
             self.record(out, entry, observation.now);
             for uid in &restarted {
-                self.pods.entry(uid.clone()).and_modify(|pod| pod.seen.restarted = false);
+                self.pods.entry(uid.clone()).and_modify(|pod| pod.observed.restarted = false);
             }
         }
-        let to_evict = replace::next(&self.run, &self.pods, observation);
+        let to_evict = replace::next_evictions(&self.run, &self.pods, observation);
         for target in &to_evict {
             if let Some(pod) = self.pods.get_mut(&target.uid) {
-                pod.asked = Some(now);
+                pod.eviction_requested = Some(now);
             }
         }
         if !sending.resizes.is_empty() || !to_evict.is_empty() {
-            self.sum = Sum::of(&self.pods, &self.run);
+            self.counts = PodCounts::of(&self.pods, &self.run);
         }
         out.resizes.extend(sending.resizes);
         out.evictions.extend(to_evict);
-        sending.held
+        sending.blockers
     }
 
     /// Records a requested stop once no request is in flight.
-    fn stop_when_quiet(&mut self, observation: &Observation<'_>, out: &mut Out) {
-        let Work::Stopping { why, since } = self.work.clone() else { return };
-        let sending = self.pods.values().any(|pod| matches!(pod.stand, Stand::Sent { .. }));
+    fn stop_when_drained(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let ProcessState::Stopping { why, since } = self.process.clone() else { return };
+        let sending = self.pods.values().any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. }));
         if self.delete_trial_on_stop(since, observation, out) && !sending {
             self.record(out, Entry::Stopped(why.clone()), observation.now);
-            self.work = Work::Over(Conclusion::Stopped(why));
+            self.process = ProcessState::Finished(Conclusion::Stopped(why));
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The commands that a container runs, as words. `shlex` handles quoting, escapes and comments. This module adds only what is
-//! needed to find a runtime's options: command separators and variables. Anything else becomes a [`Hidden::Unparsed`] marker.
+//! needed to find a runtime's options: command separators and variables. Anything else becomes a [`UnknownSource::Unparsed`] marker.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::Hidden;
+use super::UnknownSource;
 use super::environment::{expand, items, text};
 
 /// Programs that run the argument of `-c` as a script.
@@ -49,7 +49,7 @@ pub(super) fn split(text: &str) -> Vec<String> {
 }
 
 fn unparsed() -> String {
-    Hidden::Unparsed.mark().to_string()
+    UnknownSource::Unparsed.marker().to_string()
 }
 
 impl Command {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::Hidden;
+use super::UnknownSource;
 use super::settings::VARIABLES;
 
 /// The data of `ConfigMap`s by name. An unreadable one is `None`, and a missing one has no entry.
@@ -15,7 +15,7 @@ pub type ConfigMaps = BTreeMap<String, Option<BTreeMap<String, String>>>;
 pub(super) struct Environment {
     pub values: BTreeMap<String, String>,
     /// Set if an `envFrom` source cannot be read.
-    pub hidden: Option<Hidden>,
+    pub unreadable_source: Option<UnknownSource>,
 }
 
 impl Environment {
@@ -25,16 +25,16 @@ impl Environment {
         for source in items(&container["envFrom"]) {
             let (prefix, reference) = (text(&source["prefix"]), &source["configMapRef"]);
             if source["secretRef"].is_object() {
-                out.hidden = Some(Hidden::Secret);
+                out.unreadable_source = Some(UnknownSource::Secret);
             } else if let Some(Some(data)) = maps.get(text(&reference["name"])) {
                 out.values.extend(data.iter().map(|(key, value)| (format!("{prefix}{key}"), value.clone())));
             } else if reference["optional"] != true || maps.contains_key(text(&reference["name"])) {
-                out.hidden = out.hidden.or(Some(Hidden::ConfigMap));
+                out.unreadable_source = out.unreadable_source.or(Some(UnknownSource::ConfigMap));
             }
         }
         for entry in items(&container["env"]) {
             let value = match text(&entry["value"]) {
-                "" => from_elsewhere(&entry["valueFrom"], container, maps, limit),
+                "" => resolve_value_from(&entry["valueFrom"], container, maps, limit),
                 value => Some(expand(value, &out.values)),
             };
             if let Some(value) = value {
@@ -46,26 +46,26 @@ impl Environment {
 }
 
 /// Resolves `valueFrom`. `None` if an optional key is missing.
-fn from_elsewhere(from: &Value, container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Option<String> {
-    let hidden = |hidden: Hidden| Some(hidden.mark().to_string());
+fn resolve_value_from(from: &Value, container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Option<String> {
+    let hidden = |hidden: UnknownSource| Some(hidden.marker().to_string());
     let (key, resource) = (&from["configMapKeyRef"], &from["resourceFieldRef"]);
     if from["secretKeyRef"].is_object() {
-        return hidden(Hidden::Secret);
+        return hidden(UnknownSource::Secret);
     }
     if key.is_object() {
         let map = maps.get(text(&key["name"]));
         let found = map.and_then(|map| map.as_ref()?.get(text(&key["key"])).cloned());
         let may_lack = key["optional"] == true && map.is_none_or(Option::is_some);
-        return found.or_else(|| if may_lack { None } else { hidden(Hidden::ConfigMap) });
+        return found.or_else(|| if may_lack { None } else { hidden(UnknownSource::ConfigMap) });
     }
     if resource.is_object() {
         let is_own = [&Value::Null, &container["name"]].contains(&&resource["containerName"]);
         let limit = limit.filter(|_| is_own && resource["resource"] == "limits.memory");
         let divisor =
             crate::core::quantity::Bytes::parse(text(&resource["divisor"])).map_or(1, |unit| unit.get().max(1));
-        return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| hidden(Hidden::Start));
+        return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| hidden(UnknownSource::Start));
     }
-    if from.is_object() { hidden(Hidden::Start) } else { Some(String::new()) }
+    if from.is_object() { hidden(UnknownSource::Start) } else { Some(String::new()) }
 }
 
 /// Expands `$(NAME)` and `$$`. Unknown references are left as they are.

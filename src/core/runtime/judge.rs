@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::{Heap, Hidden, Most};
-use crate::core::objection::Objection;
-use crate::core::resources::Key;
+use super::{Heap, MaxHeap, UnknownSource};
+use crate::core::objection::PreflightError;
+use crate::core::resources::ResourceKey;
 use crate::core::workload::WorkloadRef;
 
 /// A runtime in a container whose memory limit changes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Found {
+pub struct HeapCheck {
     pub container: String,
     /// The number of pods with the same settings.
     pub pods: usize,
@@ -27,7 +27,7 @@ pub struct Found {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Verdict {
+pub enum HeapVerdict {
     Fits,
     /// The limit exceeds the heap by less than 25%.
     Tight,
@@ -36,30 +36,30 @@ pub enum Verdict {
 }
 
 /// A runtime also needs memory for threads, code and buffers. Below this limit, OOM kills are common.
-const fn enough_for(heap: u64) -> u64 {
+const fn safe_limit(heap: u64) -> u64 {
     heap.saturating_add(heap / 4)
 }
 
 /// The same, rounded up to a whole Mi.
-pub fn enough(heap: u64) -> String {
-    Key::LimitsMemory.exact(enough_for(heap).div_ceil(1 << 20) << 20)
+pub fn format_safe_limit(heap: u64) -> String {
+    ResourceKey::LimitsMemory.exact(safe_limit(heap).div_ceil(1 << 20) << 20)
 }
 
-impl Found {
-    pub const fn verdict(&self) -> Verdict {
-        match self.heap.most {
-            Most::Unknown(_) => Verdict::Unknown,
-            Most::Bytes(heap) | Most::OfLimit(heap) if self.after < heap => Verdict::TooSmall,
-            Most::Bytes(_) | Most::OfLimit(_) if self.heap.may_be_larger => Verdict::Unknown,
-            Most::Bytes(heap) | Most::OfLimit(heap) if self.after < enough_for(heap) => Verdict::Tight,
-            Most::Bytes(_) | Most::OfLimit(_) => Verdict::Fits,
+impl HeapCheck {
+    pub const fn verdict(&self) -> HeapVerdict {
+        match self.heap.max {
+            MaxHeap::Unknown(_) => HeapVerdict::Unknown,
+            MaxHeap::Bytes(heap) | MaxHeap::OfLimit(heap) if self.after < heap => HeapVerdict::TooSmall,
+            MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.heap.may_be_larger => HeapVerdict::Unknown,
+            MaxHeap::Bytes(heap) | MaxHeap::OfLimit(heap) if self.after < safe_limit(heap) => HeapVerdict::Tight,
+            MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) => HeapVerdict::Fits,
         }
     }
 
     /// `the heap of the JVM`.
     pub fn heap(&self) -> String {
         match self.heap.runtime {
-            Some(runtime) => format!("{} of {runtime}", runtime.grows()),
+            Some(runtime) => format!("{} of {runtime}", runtime.limited_resource()),
             None => "a runtime's heap".to_owned(),
         }
     }
@@ -74,46 +74,46 @@ impl Found {
     /// shared environment does not show which of them runs.
     fn is_refused(&self, all: &[Self]) -> bool {
         let is_other = |other: &Self| {
-            let is_known = !matches!(other.heap.most, Most::Unknown(_));
+            let is_known = !matches!(other.heap.max, MaxHeap::Unknown(_));
             is_known && other.container == self.container && other.heap.runtime != self.heap.runtime
         };
         let shrinks = self.before.is_none_or(|before| self.after < before);
-        self.verdict() == Verdict::TooSmall && shrinks && !self.heap.is_default() && !all.iter().any(is_other)
+        self.verdict() == HeapVerdict::TooSmall && shrinks && !self.heap.is_default() && !all.iter().any(is_other)
     }
 
     fn notes(&self) -> Vec<String> {
         let Self { container, after, .. } = self;
-        let (heap, setting, limit) = (self.heap(), self.setting(), Key::LimitsMemory.show(*after));
-        let most = match self.heap.most {
-            Most::Bytes(_) | Most::OfLimit(_) if self.verdict() == Verdict::Unknown => {
+        let (heap, setting, limit) = (self.heap(), self.setting(), ResourceKey::LimitsMemory.display(*after));
+        let most = match self.heap.max {
+            MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.verdict() == HeapVerdict::Unknown => {
                 let reason = format!("options that cannot be resolved may override {setting}");
                 return vec![format!(
                     "container {container}: {reason}: it is unknown whether {heap} fits limits.memory {limit}"
                 )];
             }
-            Most::Bytes(most) | Most::OfLimit(most) => most,
+            MaxHeap::Bytes(most) | MaxHeap::OfLimit(most) => most,
             // Most Secrets hold no heap settings, so only warn for a decrease.
-            Most::Unknown(_)
+            MaxHeap::Unknown(_)
                 if self.heap.setting == "envFrom" && self.before.is_some_and(|before| before <= *after) =>
             {
                 return Vec::new();
             }
-            Most::Unknown(hidden) => {
+            MaxHeap::Unknown(hidden) => {
                 let why = match hidden {
-                    Hidden::Secret => "comes from a Secret, which is never read",
-                    Hidden::ConfigMap => "comes from a ConfigMap that cannot be read",
-                    Hidden::Start => "depends on what the container was started with, which is not known",
-                    Hidden::Unparsed => "cannot be parsed or resolved",
+                    UnknownSource::Secret => "comes from a Secret, which is never read",
+                    UnknownSource::ConfigMap => "comes from a ConfigMap that cannot be read",
+                    UnknownSource::Start => "depends on what the container was started with, which is not known",
+                    UnknownSource::Unparsed => "cannot be parsed or resolved",
                 };
-                let sentence = format!("{setting} {why}: it is unknown whether {heap} fits limits.memory {limit}");
-                return vec![format!("container {container}: {sentence}")];
+                let message = format!("{setting} {why}: it is unknown whether {heap} fits limits.memory {limit}");
+                return vec![format!("container {container}: {message}")];
             }
         };
-        let (shown, enough) = (Key::LimitsMemory.show(most), enough(most));
+        let (shown, enough) = (ResourceKey::LimitsMemory.display(most), format_safe_limit(most));
         let stands = match self.verdict() {
-            Verdict::TooSmall => Some("is below"),
-            Verdict::Tight => Some("leaves little headroom above"),
-            Verdict::Fits | Verdict::Unknown => None,
+            HeapVerdict::TooSmall => Some("is below"),
+            HeapVerdict::Tight => Some("leaves little headroom above"),
+            HeapVerdict::Fits | HeapVerdict::Unknown => None,
         };
         let tight = stands.map(|stands| {
             format!(
@@ -123,9 +123,9 @@ impl Found {
         });
         let grows = self.before.is_some_and(|before| before < *after) && most < *after;
         // A restarted runtime computes its percentage from the new limit.
-        let stays = grows && !(self.restarts && matches!(self.heap.most, Most::OfLimit(_)));
+        let stays = grows && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
         let stays = self.heap.runtime.filter(|_| stays).map(|runtime| {
-            let grows = runtime.grows();
+            let grows = runtime.limited_resource();
             format!(
                 "container {container}: {runtime} read its limit at startup and will not use the increase: {grows} stays at {shown} ({setting})"
             )
@@ -135,20 +135,20 @@ impl Found {
 }
 
 /// Errors for limits below the heap.
-pub fn objections(found: &[Found], workload: &WorkloadRef) -> Vec<Objection> {
+pub fn heap_errors(found: &[HeapCheck], workload: &WorkloadRef) -> Vec<PreflightError> {
     let refused = found.iter().filter(|one| one.is_refused(found));
     let mut refused = refused.cloned().collect::<Vec<_>>();
     refused.dedup_by(|a, b| (&a.container, a.after, &a.heap) == (&b.container, b.after, &b.heap));
-    let error = |runtime| Objection::HeapExceedsLimit { workload: workload.clone(), runtime: Box::new(runtime) };
+    let error = |runtime| PreflightError::HeapExceedsLimit { workload: workload.clone(), runtime: Box::new(runtime) };
     refused.into_iter().map(error).collect()
 }
 
 /// The distinct warnings.
-pub fn notes(found: &[Found]) -> Vec<String> {
+pub fn heap_warnings(found: &[HeapCheck]) -> Vec<String> {
     found
         .iter()
         .filter(|one| !one.is_refused(found))
-        .flat_map(Found::notes)
+        .flat_map(HeapCheck::notes)
         .collect::<BTreeSet<_>>()
         .into_iter()
         .collect()

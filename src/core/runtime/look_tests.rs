@@ -4,7 +4,7 @@ use insta::assert_snapshot;
 use serde_json::json;
 
 use super::*;
-use crate::core::runtime::{notes, objections};
+use crate::core::runtime::{heap_errors, heap_warnings};
 use crate::core::testing::{self, containers};
 
 /// The errors and warnings for a pod that has a limit of 1Gi and started at 12:00.
@@ -13,9 +13,9 @@ fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, rest
     pod.containers.get_mut("app").unwrap().restarts_on.memory = restarts;
     let workload =
         WorkloadView { template_hash: pod.template_hash.as_deref().map(str::to_owned), ..testing::workload(template) };
-    let decided = testing::decided(&workload.reference, &containers(&[("app", to)]));
+    let spec = testing::run_spec(&workload.reference, &containers(&[("app", to)]));
     let pods = [pod];
-    let facts = testing::facts(workload, &pods, &decided);
+    let facts = testing::preflight_report(workload, &pods, &spec);
     let resize = resized.map(|time| json!({"manager": "vpa", "subresource": "resize", "time": time}));
     let manifest = json!({
         "metadata": {"managedFields": [{"manager": "kubelet", "subresource": "status", "time": "2026-12-01T23:00:00Z"}, resize]},
@@ -28,14 +28,14 @@ fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, rest
             {"name": "app", "restartCount": 0, "state": {"running": {"startedAt": "2026-12-01T12:00:00Z"}}},
         ]},
     });
-    let kinds = kinds(&facts.plan, &pods);
+    let kinds = pod_groups(&facts.plan, &pods);
     let found = kinds
         .iter()
-        .flat_map(|kind| look(kind, &manifest, &ConfigMaps::new(), &facts.workload, &[]))
+        .flat_map(|kind| detect_heaps(kind, &manifest, &ConfigMaps::new(), &facts.workload, &[]))
         .collect::<Vec<_>>();
-    let objections = objections(&found, &facts.workload.reference).into_iter();
-    let objections = objections.map(|one| format!("refused: {one}"));
-    objections.chain(notes(&found)).collect::<Vec<_>>().join("\n")
+    let errors = heap_errors(&found, &facts.workload.reference).into_iter();
+    let errors = errors.map(|one| format!("refused: {one}"));
+    errors.chain(heap_warnings(&found)).collect::<Vec<_>>().join("\n")
 }
 
 const SHARE: &str = "-XX:MaxRAMPercentage=50";
@@ -74,13 +74,13 @@ fn an_unknown_startup_limit_is_reported() {
 #[test]
 fn pods_that_were_started_alike_are_read_once() {
     let workload = testing::workload("");
-    let decided = testing::decided(&workload.reference, &containers(&[("app", "limits.memory=2Gi")]));
+    let spec = testing::run_spec(&workload.reference, &containers(&[("app", "limits.memory=2Gi")]));
     let pod = |uid: &str, generation| PodView {
         uid: PodUid::new(uid),
         generation,
         ..testing::pod(&[("app", "limits.memory=1Gi,requests.memory=64Mi")])
     };
     let pods = [pod("a", 1), pod("b", 1), pod("resized", 2)];
-    let facts = testing::facts(workload, &pods, &decided);
-    assert_eq!(kinds(&facts.plan, &pods).iter().map(|kind| kind.pods).collect::<Vec<_>>(), [2, 1]);
+    let facts = testing::preflight_report(workload, &pods, &spec);
+    assert_eq!(pod_groups(&facts.plan, &pods).iter().map(|kind| kind.pods).collect::<Vec<_>>(), [2, 1]);
 }

@@ -14,8 +14,8 @@ use std::fmt;
 use serde::Serialize;
 
 pub use environment::{ConfigMaps, config_maps};
-pub use judge::{Found, Verdict, enough, notes, objections};
-pub use look::{Kind, kinds, look};
+pub use judge::{HeapCheck, HeapVerdict, format_safe_limit, heap_errors, heap_warnings};
+pub use look::{PodGroup, detect_heaps, pod_groups};
 pub use volumes::{OversizedVolumes, oversized_volumes};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -39,7 +39,7 @@ impl fmt::Display for Runtime {
 
 impl Runtime {
     /// What its setting limits.
-    const fn grows(self) -> &'static str {
+    const fn limited_resource(self) -> &'static str {
         match self {
             Self::Jvm | Self::Node => "the heap",
             Self::Go => "the memory",
@@ -57,7 +57,8 @@ pub struct Heap {
     pub setting: &'static str,
     /// The variable that holds the option; `None` for the command line.
     pub variable: Option<&'static str>,
-    pub most: Most,
+    #[serde(rename = "most")]
+    pub max: MaxHeap,
     /// Options that could not be resolved may override the setting.
     #[serde(skip)]
     pub may_be_larger: bool,
@@ -73,14 +74,14 @@ impl Heap {
 /// The maximum heap size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Most {
+pub enum MaxHeap {
     Bytes(u64),
     /// A percentage of the memory limit at startup, in bytes.
     OfLimit(u64),
-    Unknown(Hidden),
+    Unknown(UnknownSource),
 }
 
-impl Most {
+impl MaxHeap {
     pub const fn bytes(self) -> Option<u64> {
         match self {
             Self::Bytes(bytes) | Self::OfLimit(bytes) => Some(bytes),
@@ -92,7 +93,7 @@ impl Most {
 /// The source of an unknown value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Hidden {
+pub enum UnknownSource {
     /// Never read.
     Secret,
     /// Forbidden or deleted.
@@ -103,11 +104,11 @@ pub enum Hidden {
     Unparsed,
 }
 
-impl Hidden {
+impl UnknownSource {
     const ALL: [Self; 4] = [Self::Secret, Self::ConfigMap, Self::Start, Self::Unparsed];
 
     /// A control character that stands for the unknown value in a string.
-    const fn mark(self) -> char {
+    const fn marker(self) -> char {
         match self {
             Self::Secret => '\u{1}',
             Self::ConfigMap => '\u{2}',
@@ -118,6 +119,6 @@ impl Hidden {
 
     /// The source of an unknown value in `text`, if it has one.
     fn within(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|hidden| text.contains(hidden.mark()))
+        Self::ALL.into_iter().find(|hidden| text.contains(hidden.marker()))
     }
 }

@@ -4,7 +4,7 @@
 //! percentage. Node.js: the command line overrides `NODE_OPTIONS`, and a percentage overrides a size.
 
 use super::commands::{Command, Values, program, split};
-use super::{Heap, Hidden, Most, Runtime};
+use super::{Heap, MaxHeap, Runtime, UnknownSource};
 
 const BEFORE_COMMAND: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
 const AFTER_COMMAND: &str = "_JAVA_OPTIONS";
@@ -68,7 +68,7 @@ impl Launcher {
         let (mut options, mut words) = (Vec::<RuntimeOption>::new(), arguments.iter());
         while let Some(word) = words.next() {
             let is_jar = options.last().is_some_and(|(last, _)| last == "-jar");
-            let is_unresolved = word.chars().all(|c| Hidden::within(&c.to_string()).is_some());
+            let is_unresolved = word.chars().all(|c| UnknownSource::within(&c.to_string()).is_some());
             if !word.starts_with(['-', '@']) && (is_jar || !is_unresolved) {
                 break;
             }
@@ -89,10 +89,9 @@ impl Launcher {
             heap(command, if is_other_program { &none } else { &command.environment })
         };
         let heaps = commands.iter().filter_map(of).collect::<Vec<_>>();
-        let may_be_larger = heaps.iter().any(|heap| heap.may_be_larger || heap.most.bytes().is_none());
-        let largest = heaps
-            .into_iter()
-            .max_by_key(|heap| (heap.most.bytes().filter(|_| !heap.is_default()), heap.most.bytes()))?;
+        let may_be_larger = heaps.iter().any(|heap| heap.may_be_larger || heap.max.bytes().is_none());
+        let largest =
+            heaps.into_iter().max_by_key(|heap| (heap.max.bytes().filter(|_| !heap.is_default()), heap.max.bytes()))?;
         Some(Heap { may_be_larger, ..largest })
     }
 }
@@ -121,36 +120,36 @@ fn options_in(values: &Values, variable: &'static str) -> Vec<RuntimeOption> {
 struct Setting {
     name: &'static str,
     variable: Option<&'static str>,
-    value: Result<u64, Hidden>,
+    value: Result<u64, UnknownSource>,
 }
 
 impl Setting {
     fn parse(name: &'static str, variable: Option<&'static str>, text: &str, parse: fn(&str) -> Option<u64>) -> Self {
-        let value = Hidden::within(text).map_or_else(|| parse(text).ok_or(Hidden::Unparsed), Err);
+        let value = UnknownSource::within(text).map_or_else(|| parse(text).ok_or(UnknownSource::Unparsed), Err);
         Self { name, variable, value }
     }
 
     /// A word that may stand for any options: an unresolved variable or an options file.
     fn unresolved((option, variable): &RuntimeOption) -> Option<Self> {
         let is_file = ["@", "-XX:Flags=", "-XX:VMOptionsFile="].iter().any(|prefix| option.starts_with(prefix));
-        let hidden = Hidden::within(option).filter(|_| !option.starts_with('-'));
-        let hidden = hidden.or(is_file.then_some(Hidden::Unparsed))?;
+        let hidden = UnknownSource::within(option).filter(|_| !option.starts_with('-'));
+        let hidden = hidden.or(is_file.then_some(UnknownSource::Unparsed))?;
         Some(Self { name: variable.unwrap_or("an option"), variable: None, value: Err(hidden) })
     }
 
-    fn heap(self, runtime: Runtime, most: fn(u64) -> Most) -> Heap {
-        let most = self.value.map_or_else(Most::Unknown, most);
-        Heap { runtime: Some(runtime), setting: self.name, variable: self.variable, most, may_be_larger: false }
+    fn heap(self, runtime: Runtime, max: fn(u64) -> MaxHeap) -> Heap {
+        let max = self.value.map_or_else(MaxHeap::Unknown, max);
+        Heap { runtime: Some(runtime), setting: self.name, variable: self.variable, max, may_be_larger: false }
     }
 }
 
 /// Accounts for unresolved options that could override `heap`.
 fn unless_overridden(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Setting>) -> Option<Heap> {
     let Some(unresolved) = unresolved else { return heap };
-    match heap.filter(|heap| !heap.is_default() && unresolved.value == Err(Hidden::Unparsed)) {
+    match heap.filter(|heap| !heap.is_default() && unresolved.value == Err(UnknownSource::Unparsed)) {
         // Usually an optional `$JAVA_OPTS`: the explicit setting still refuses a limit that is too small.
         Some(heap) => Some(Heap { may_be_larger: true, ..heap }),
-        None => Some(unresolved.heap(runtime, Most::Bytes)),
+        None => Some(unresolved.heap(runtime, MaxHeap::Bytes)),
     }
 }
 
@@ -180,18 +179,20 @@ fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
     let default = is_jvm.then_some(Setting { name: JVM_DEFAULT, variable: None, value: Ok(25_000) });
     let computed = percentage.or(default).map(|setting| {
         // `-XX:MaxRAM` replaces the container's limit, even if it is larger.
-        let memory = max_ram.map_or(memory.ok_or(Hidden::Start), |max_ram| max_ram.value);
+        let memory = max_ram.map_or(memory.ok_or(UnknownSource::Start), |max_ram| max_ram.value);
         let value = setting.value.and_then(|percentage| Ok(jvm_share(memory?, percentage, min_percentage)));
         let exceeds = |initial: &Setting| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
         match (initial.filter(exceeds), max_ram) {
             // The maximum heap is never below the initial heap.
-            (Some(initial), _) => Heap { may_be_larger: value.is_err(), ..initial.heap(Runtime::Jvm, Most::Bytes) },
-            (None, Some(max_ram)) => Setting { value, ..percentage.unwrap_or(max_ram) }.heap(Runtime::Jvm, Most::Bytes),
-            (None, None) => Setting { value, ..setting }.heap(Runtime::Jvm, Most::OfLimit),
+            (Some(initial), _) => Heap { may_be_larger: value.is_err(), ..initial.heap(Runtime::Jvm, MaxHeap::Bytes) },
+            (None, Some(max_ram)) => {
+                Setting { value, ..percentage.unwrap_or(max_ram) }.heap(Runtime::Jvm, MaxHeap::Bytes)
+            }
+            (None, None) => Setting { value, ..setting }.heap(Runtime::Jvm, MaxHeap::OfLimit),
         }
     });
     let unresolved = unresolved.or(initial.filter(|initial| size.is_none() && initial.value.is_err()));
-    unless_overridden(Runtime::Jvm, size.map(|size| size.heap(Runtime::Jvm, Most::Bytes)).or(computed), unresolved)
+    unless_overridden(Runtime::Jvm, size.map(|size| size.heap(Runtime::Jvm, MaxHeap::Bytes)).or(computed), unresolved)
 }
 
 /// The smallest maximum heap that a 64-bit `HotSpot` chooses, given enough memory.
@@ -222,15 +223,15 @@ fn node(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> 
         }
     }
     let of_limit = percentage.map(|setting| {
-        let value = setting.value.and_then(|percentage| Ok(part(limit.ok_or(Hidden::Start)?, percentage)));
-        Setting { value, ..setting }.heap(Runtime::Node, Most::OfLimit)
+        let value = setting.value.and_then(|percentage| Ok(part(limit.ok_or(UnknownSource::Start)?, percentage)));
+        Setting { value, ..setting }.heap(Runtime::Node, MaxHeap::OfLimit)
     });
-    unless_overridden(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, Most::Bytes))), unresolved)
+    unless_overridden(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, MaxHeap::Bytes))), unresolved)
 }
 
 fn go(values: &Values) -> Option<Heap> {
     let text = values.get(GO).filter(|text| !["", "off"].contains(&text.as_str()))?;
-    Some(Setting::parse(GO, None, text, go_size).heap(Runtime::Go, Most::Bytes))
+    Some(Setting::parse(GO, None, text, go_size).heap(Runtime::Go, MaxHeap::Bytes))
 }
 
 /// `512m`, `1G`, `1073741824`.

@@ -20,12 +20,12 @@ fn found(container: &Value) -> String {
     let environment = Environment::of(container, &maps, Some(GIB));
     let commands = commands(container, &environment.values);
     let heaps = heaps(&commands, Some(GIB)).into_iter().map(|heap| {
-        let most = match heap.most {
-            Most::Bytes(most) => Bytes::new(most).to_string(),
-            Most::OfLimit(most) => format!("{} of the limit", Bytes::new(most)),
-            Most::Unknown(hidden) => format!("{hidden:?}"),
+        let most = match heap.max {
+            MaxHeap::Bytes(most) => Bytes::new(most).to_string(),
+            MaxHeap::OfLimit(most) => format!("{} of the limit", Bytes::new(most)),
+            MaxHeap::Unknown(hidden) => format!("{hidden:?}"),
         };
-        let doubt = if heap.may_be_larger && heap.most.bytes().is_some() { " or more" } else { "" };
+        let doubt = if heap.may_be_larger && heap.max.bytes().is_some() { " or more" } else { "" };
         let setting = if heap.is_default() { "default" } else { heap.setting };
         format!("{setting}{}: {most}{doubt}", heap.variable.map(|name| format!(" in {name}")).unwrap_or_default())
     });

@@ -7,7 +7,7 @@ use super::environment::{items, text};
 use crate::core::journal::RunSummary;
 use crate::core::pod::PodView;
 use crate::core::quantity::Bytes;
-use crate::core::resources::{ContainerResources, Key};
+use crate::core::resources::{ContainerResources, ResourceKey};
 use crate::core::workload::WorkloadView;
 
 pub(super) fn limit_of(container: &Value) -> Option<u64> {
@@ -37,13 +37,13 @@ pub(super) fn at_start(
     }
     let started = started.parse::<Timestamp>().ok()?.as_second();
     let is_first_start = status.is_some_and(|status| status["restartCount"] == 0);
-    let limit = |values: &ContainerResources| values.get(name)?.get(Key::LimitsMemory);
+    let limit = |values: &ContainerResources| values.get(name)?.get(ResourceKey::LimitsMemory);
     let mut later_runs = runs.iter().filter(|run| last_resize(run) >= started && limit(&run.started.target).is_some());
 
     if only_runs_changed(pod, runs) {
         let Some(first) = later_runs.clone().next() else { return current };
-        let baseline = first.before.first().and_then(|(values, _)| limit(values));
-        let is_uniform = first.before.iter().all(|(values, _)| limit(values) == baseline);
+        let baseline = first.baselines.first().and_then(|(values, _)| limit(values));
+        let is_uniform = first.baselines.iter().all(|(values, _)| limit(values) == baseline);
         // Within the same second, a restart may be the run's own.
         if is_uniform && started + i64::from(!is_first_start) <= first.at.as_second() {
             return baseline;
@@ -52,7 +52,7 @@ pub(super) fn at_start(
     // `adopt` changes the template without changing the pods' hash, so a limit that a run has set proves nothing.
     let template = limit(&workload.template);
     let has_all_runs = runs.first().is_none_or(|run| run.started.run == 1 || run.at.as_second() < started);
-    let is_original = workload.carries.is_none()
+    let is_original = workload.revision_annotation.is_none()
         && pod.template_hash.as_deref() == workload.template_hash.as_deref()
         && has_all_runs
         && later_runs.all(|run| limit(&run.started.target) != template);
@@ -61,13 +61,13 @@ pub(super) fn at_start(
 
 /// The last second in which the run may have resized a pod.
 fn last_resize(run: &RunSummary) -> i64 {
-    run.validated_at().filter(|_| run.ending.cause().is_none()).unwrap_or(run.ended).as_second()
+    run.validated_at().filter(|_| run.outcome.cause().is_none()).unwrap_or(run.ended).as_second()
 }
 
 /// Whether the recorded runs account for the pod's generation: one patch per run, and one more per rollback.
 fn only_runs_changed(pod: &PodView, runs: &[RunSummary]) -> bool {
     let created = pod.created_at.map_or(i64::MIN, Timestamp::as_second);
     let since = runs.iter().filter(|run| last_resize(run) >= created);
-    let patches = since.map(|run| 1 + i64::from(run.ending.cause().is_some())).sum::<i64>();
+    let patches = since.map(|run| 1 + i64::from(run.outcome.cause().is_some())).sum::<i64>();
     patches > 0 && pod.generation <= 1 + patches
 }

@@ -5,10 +5,10 @@ use std::fmt;
 use serde_json::Value;
 
 use super::environment::{items, text};
-use super::look::Kind;
+use super::look::PodGroup;
 use super::start_limit::limit_of;
 use crate::core::quantity::Bytes;
-use crate::core::resources::Key;
+use crate::core::resources::ResourceKey;
 
 /// Volumes that together can hold more than a container's lowered memory limit.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -20,7 +20,7 @@ pub struct OversizedVolumes {
     limit: u64,
 }
 
-pub fn oversized_volumes(group: &Kind<'_>, manifest: &Value) -> Vec<OversizedVolumes> {
+pub fn oversized_volumes(group: &PodGroup<'_>, manifest: &Value) -> Vec<OversizedVolumes> {
     let of = |(container, limit): (&Value, u64)| {
         let is_writable = |volume: &&Value| {
             items(&container["volumeMounts"]).any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
@@ -46,7 +46,7 @@ pub fn oversized_volumes(group: &Kind<'_>, manifest: &Value) -> Vec<OversizedVol
 
 impl fmt::Display for OversizedVolumes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let show = |bytes| Key::LimitsMemory.show(bytes);
+        let show = |bytes| ResourceKey::LimitsMemory.display(bytes);
         write!(
             f,
             "container {}: memory-backed emptyDir {} ({}) counts against limits.memory {}: filling it causes an OOM kill",

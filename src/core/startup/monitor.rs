@@ -7,7 +7,7 @@ use humantime::format_duration;
 use super::StartupFailure;
 use crate::core::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodUid, PodView};
 use crate::core::policy::Policy;
-use crate::core::time::{Limits, Steady};
+use crate::core::time::{ConnectedInstant, Deadlines};
 
 /// Waiting reasons that CPU and memory cannot cause.
 const UNRELATED: [&str; 5] =
@@ -18,7 +18,7 @@ const UNRELATED_GRACE: Duration = Duration::from_secs(45);
 const MIN_OBSERVATION: Duration = Duration::from_secs(5);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum StartupVerdict {
     Started,
     /// The values may be the cause.
     Failed(StartupFailure),
@@ -28,12 +28,12 @@ pub enum Verdict {
 
 /// The timers of one starting pod.
 #[derive(Clone, Debug)]
-pub struct Monitor {
+pub struct StartupMonitor {
     pub uid: PodUid,
-    first_seen: Steady,
-    running_since: Option<Steady>,
-    ready_since: Option<Steady>,
-    blocked_since: Option<Steady>,
+    first_seen: ConnectedInstant,
+    running_since: Option<ConnectedInstant>,
+    ready_since: Option<ConnectedInstant>,
+    blocked_since: Option<ConnectedInstant>,
 }
 
 /// How long the containers must stay ready.
@@ -46,23 +46,29 @@ pub fn max_duration(policy: &Policy) -> Duration {
     policy.resize_timeout.saturating_mul(2).saturating_add(min_ready(policy))
 }
 
-impl Monitor {
-    pub fn new(pod: &PodView, now: Steady) -> Self {
+impl StartupMonitor {
+    pub fn new(pod: &PodView, now: ConnectedInstant) -> Self {
         Self { uid: pod.uid.clone(), first_seen: now, running_since: None, ready_since: None, blocked_since: None }
     }
 
     /// `None` while the pod is still starting.
-    pub fn observe(&mut self, pod: &PodView, policy: &Policy, now: Steady, limits: &mut Limits) -> Option<Verdict> {
+    pub fn observe(
+        &mut self,
+        pod: &PodView,
+        policy: &Policy,
+        now: ConnectedInstant,
+        limits: &mut Deadlines,
+    ) -> Option<StartupVerdict> {
         if pod.terminating {
-            return Some(Verdict::Blocked(format!("pod {} was deleted", pod.name)));
+            return Some(StartupVerdict::Blocked(format!("pod {} was deleted", pod.name)));
         }
         let crashes = pod.containers.iter().filter_map(|(name, container)| Some(failure(pod, name, crash(container)?)));
         // An OOM kill explains the exit of the other containers.
         if let Some(failure) = crashes.min_by_key(|failure| !failure.is_oom_kill()) {
-            return Some(Verdict::Failed(failure));
+            return Some(StartupVerdict::Failed(failure));
         }
         if pod.phase == PodPhase::Failed {
-            return Some(Verdict::Blocked(format!("pod {} was rejected by its node", pod.name)));
+            return Some(StartupVerdict::Blocked(format!("pod {} was rejected by its node", pod.name)));
         }
         self.observe_readiness(pod, policy, now, limits)
     }
@@ -72,10 +78,10 @@ impl Monitor {
         &mut self,
         pod: &PodView,
         policy: &Policy,
-        now: Steady,
-        limits: &mut Limits,
-    ) -> Option<Verdict> {
-        let since = |timer: Option<Steady>, holds: bool| holds.then(|| timer.unwrap_or(now));
+        now: ConnectedInstant,
+        limits: &mut Deadlines,
+    ) -> Option<StartupVerdict> {
+        let since = |timer: Option<ConnectedInstant>, holds: bool| holds.then(|| timer.unwrap_or(now));
         let long_running = || pod.containers.iter().filter(|(_, container)| container.role != ContainerRole::Init);
         let unready = || {
             long_running()
@@ -83,7 +89,7 @@ impl Monitor {
         };
         let blocker = pod.containers.values().filter_map(waiting_reason).find(|reason| UNRELATED.contains(reason));
         let has_run = |container: &ContainerView| {
-            matches!(container.state, ContainerState::Running { .. }) || container.last_end.is_some()
+            matches!(container.state, ContainerState::Running { .. }) || container.previous_termination.is_some()
         };
 
         self.ready_since = since(self.ready_since, unready().next().is_none());
@@ -93,23 +99,23 @@ impl Monitor {
         }
 
         if let Some(ready) = self.ready_since {
-            return limits.over(ready, min_ready(policy)).then_some(Verdict::Started);
+            return limits.has_elapsed(ready, min_ready(policy)).then_some(StartupVerdict::Started);
         }
-        let is_blocked = self.blocked_since.is_some_and(|since| limits.over(since, UNRELATED_GRACE));
-        if !is_blocked && !limits.over(self.running_since.unwrap_or(self.first_seen), policy.resize_timeout) {
+        let is_blocked = self.blocked_since.is_some_and(|since| limits.has_elapsed(since, UNRELATED_GRACE));
+        if !is_blocked && !limits.has_elapsed(self.running_since.unwrap_or(self.first_seen), policy.resize_timeout) {
             return None;
         }
         let timeout = format_duration(policy.resize_timeout);
         Some(match (blocker, unready().find(|(_, container)| has_run(container))) {
-            (Some(reason), _) => Verdict::Blocked(format!("pod {} is in {reason}", pod.name)),
+            (Some(reason), _) => StartupVerdict::Blocked(format!("pod {} is in {reason}", pod.name)),
             (None, Some((name, _))) => {
-                Verdict::Failed(failure(pod, name, format!("was not ready within {timeout} (--resize-timeout)")))
+                StartupVerdict::Failed(failure(pod, name, format!("was not ready within {timeout} (--resize-timeout)")))
             }
             (None, None) if pod.node.is_none() => {
-                Verdict::Blocked(format!("pod {} was not scheduled within {timeout}", pod.name))
+                StartupVerdict::Blocked(format!("pod {} was not scheduled within {timeout}", pod.name))
             }
             (None, None) => {
-                Verdict::Blocked(format!("the containers of pod {} were not started within {timeout}", pod.name))
+                StartupVerdict::Blocked(format!("the containers of pod {} were not started within {timeout}", pod.name))
             }
         })
     }
@@ -141,7 +147,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::pod::ContainerEnd;
+    use crate::core::pod::ContainerTermination;
     use crate::core::testing::pod;
 
     fn running(ready: bool) -> ContainerState {
@@ -153,7 +159,7 @@ mod tests {
     }
 
     fn exited(reason: &str, exit_code: i32) -> ContainerState {
-        ContainerState::Terminated(ContainerEnd { reason: reason.into(), exit_code, finished_at: None })
+        ContainerState::Terminated(ContainerTermination { reason: reason.into(), exit_code, finished_at: None })
     }
 
     #[rstest]
@@ -167,14 +173,14 @@ mod tests {
     #[case::volume_never_mounts(vec![(0, waiting("ContainerCreating"))], 300, "Blocked")]
     fn verdict_and_its_time(#[case] states: Vec<(u64, ContainerState)>, #[case] at: u64, #[case] expected: &str) {
         let mut pod = pod(&[("app", "limits.memory=64Mi")]);
-        let mut monitor = Monitor::new(&pod, Steady::default());
+        let mut monitor = StartupMonitor::new(&pod, ConnectedInstant::default());
         let observe = |second: u64| {
             let (_, state) = states.iter().rfind(|(from, _)| *from <= second).unwrap();
             pod.phase =
                 if matches!(state, ContainerState::Waiting { .. }) { PodPhase::Pending } else { PodPhase::Running };
             pod.containers.get_mut("app").unwrap().state = state.clone();
-            let now = Steady::after_start(Duration::from_secs(second));
-            Some((second, monitor.observe(&pod, &Policy::default(), now, &mut Limits::at(now))?))
+            let now = ConnectedInstant::after_start(Duration::from_secs(second));
+            Some((second, monitor.observe(&pod, &Policy::default(), now, &mut Deadlines::at(now))?))
         };
         let (second, verdict) = (0..1000).find_map(observe).unwrap();
         assert_eq!(second, at);

@@ -3,11 +3,11 @@
 use serde_json::Value;
 
 use super::{StartupMode, trial};
-use crate::core::objection::Objection;
-use crate::core::persist::Template;
+use crate::core::objection::PreflightError;
+use crate::core::persist::TemplateResources;
 use crate::core::pod::PodView;
-use crate::core::resources::{ContainerResources, Key, Resources};
-use crate::core::rollout::observation::Budget;
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::rollout::observation::DisruptionBudget;
 use crate::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
 pub const NOT_TESTED: &str =
@@ -85,12 +85,15 @@ fn name_of(object: &Value) -> String {
 }
 
 impl TrialContext {
-    pub fn refusal(&self, workload: &WorkloadRef, values: &ContainerResources) -> Option<Objection> {
-        Some(Objection::TrialPodUnsafe { workload: workload.clone(), reason: self.blocker(workload.kind, values)? })
+    pub fn refusal(&self, workload: &WorkloadRef, values: &ContainerResources) -> Option<PreflightError> {
+        Some(PreflightError::TrialPodUnsafe {
+            workload: workload.clone(),
+            reason: self.blocker(workload.kind, values)?,
+        })
     }
 
     pub fn blocker(&self, kind: WorkloadKind, values: &ContainerResources) -> Option<TrialBlocker> {
-        let template = Template::of(&self.workload).unwrap_or_default();
+        let template = TemplateResources::of(&self.workload).unwrap_or_default();
         let injected = values.keys().find(|name| template.get(name).is_none()).cloned();
         let blocker = injected.map(TrialBlocker::InjectedContainer).or_else(|| self.unsafe_kind(kind));
         blocker.or_else(|| self.exclusive_volume()).or_else(|| self.routing_service())
@@ -134,13 +137,16 @@ impl TrialContext {
 }
 
 /// Why no pod can be evicted now.
-pub fn replace_refusal(workload: &WorkloadRef, budget: &Budget) -> Option<Objection> {
+pub fn replace_refusal(workload: &WorkloadRef, budget: &DisruptionBudget) -> Option<PreflightError> {
     match budget {
-        Budget::Limited { name, allowed: 0 } | Budget::Hopeless { name, .. } => {
-            Some(Objection::ReplaceBlocked { workload: workload.clone(), budget: name.clone() })
+        DisruptionBudget::Limited { name, allowed: 0 } | DisruptionBudget::NeverAllows { name, .. } => {
+            Some(PreflightError::ReplaceBlocked { workload: workload.clone(), budget: name.clone() })
         }
         // The eviction API enforces the budget in any case.
-        Budget::Limited { .. } | Budget::Unlimited | Budget::Unknown | Budget::Unreadable { .. } => None,
+        DisruptionBudget::Limited { .. }
+        | DisruptionBudget::Unlimited
+        | DisruptionBudget::Unknown
+        | DisruptionBudget::Unreadable { .. } => None,
     }
 }
 
@@ -189,7 +195,8 @@ pub fn is_untested(
     values.iter().any(|(name, new)| {
         let of = |blocks: &ContainerResources| blocks.get(name).copied().unwrap_or_default().without_empty_limits();
         let started: Resources = of(baseline).overlaid(&of(template));
-        let is_lower = |(key, limit): (Key, u64)| key.is_limit() && started.get(key).is_none_or(|old| limit < old);
+        let is_lower =
+            |(key, limit): (ResourceKey, u64)| key.is_limit() && started.get(key).is_none_or(|old| limit < old);
         let restarts = pod
             .containers
             .get(name.as_str())
@@ -206,7 +213,7 @@ mod tests {
     use super::*;
     use crate::core::testing::{containers, pod, workload};
 
-    fn refusal(kind: WorkloadKind, change: impl FnOnce(&mut TrialContext)) -> Option<Objection> {
+    fn refusal(kind: WorkloadKind, change: impl FnOnce(&mut TrialContext)) -> Option<PreflightError> {
         let template = json!({"metadata": {"labels": {"app": "api"}}, "spec": {"containers": [{"name": "app"}]}});
         let mut context = TrialContext {
             workload: json!({"metadata": {"uid": "w"}, "spec": {"template": template}}),
@@ -223,7 +230,7 @@ mod tests {
     #[case(WorkloadKind::ReplicaSet, TrialBlocker::ReplicaSet)]
     fn unsafe_kinds_are_refused(#[case] kind: WorkloadKind, #[case] reason: TrialBlocker) {
         let workload = WorkloadRef { kind, ..workload("").reference };
-        assert_eq!(refusal(kind, |_| {}), Some(Objection::TrialPodUnsafe { workload, reason }));
+        assert_eq!(refusal(kind, |_| {}), Some(PreflightError::TrialPodUnsafe { workload, reason }));
     }
 
     #[rstest]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::core::eviction::objects::Target;
-use crate::core::persist::Template;
+use crate::core::persist::TemplateResources;
 use crate::core::pod::PodView;
 use crate::core::resources::ContainerResources;
 use crate::core::workload::WorkloadRef;
@@ -74,7 +74,7 @@ pub fn manifest(
     values: &ContainerResources,
     deadline: Duration,
 ) -> Option<Value> {
-    let template = Template::of(workload)?.with(values);
+    let template = TemplateResources::of(workload)?.with(values);
     let mut spec = workload["spec"]["template"]["spec"].clone();
     for container in &template.containers {
         let list = if container.init { "initContainers" } else { "containers" };

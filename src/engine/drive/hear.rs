@@ -2,66 +2,69 @@
 
 use tokio::time::Instant;
 
-use super::super::hold::Renewed;
-use super::{Input, LISTS_WITHIN, LOOK_EVERY, Loop, RECORD_EVERY, STOOD_STILL, WORKLOAD_EVERY, lost_to_somebody};
-use crate::clock::Moment;
-use crate::cluster::{Cluster, ClusterError, PodChange};
-use crate::core::lock::readable;
-use crate::core::rollout::observation::{Command, ResizeAnswer};
-use crate::core::rollout::outcome::Stop;
-use crate::engine::chore::Chore;
-use crate::engine::hold::Hold;
-use crate::engine::journal::{Appended, Journal};
+use super::super::hold::RenewResult;
+use super::{
+    Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, RELIST_GRACE, ReconcileLoop, SUSPENSION_THRESHOLD,
+    WORKLOAD_POLL_INTERVAL, lost_to_unknown_holder,
+};
+use crate::clock::DualInstant;
+use crate::cluster::{Cluster, ClusterError, PodWatchEvent};
+use crate::core::lock::format_holder;
+use crate::core::rollout::observation::{Command, ResizePatchResult};
+use crate::core::rollout::outcome::StopReason;
+use crate::engine::chore::PeriodicTask;
+use crate::engine::hold::HeldLease;
+use crate::engine::journal::{AppendResult, Journal};
 use crate::store::{Store, StoreError};
 
-impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
-    pub(super) fn note(&mut self, input: Input, journal: &mut Journal) {
+impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
+    pub(super) fn handle_input(&mut self, input: Input, journal: &mut Journal) {
         match input {
             Input::Resized(uid, answer, pod) => {
                 if let Some(pod) = pod {
-                    self.sighting.see(pod);
+                    self.cache.upsert(pod);
                 }
-                self.answers.push((uid, answer));
+                self.responses.push((uid, answer));
             }
             Input::ReadAgain(uid, message, read) => {
                 if let Ok(pod) = read {
-                    self.sighting.see_read(&uid, pod);
+                    self.cache.apply_get(&uid, pod);
                 }
-                self.answers.push((uid, ResizeAnswer::Lost { message }));
+                self.responses.push((uid, ResizePatchResult::Lost { message }));
             }
-            Input::Renewed(hold, renewed) => self.note_renewed(hold, renewed),
+            Input::Renewed(hold, renewed) => self.handle_renewal(hold, renewed),
             Input::Measured(measured) => self.measured = Some(measured),
-            Input::Kept(kept) => self.kept = Some(kept),
+            Input::Persisted(kept) => self.persist_outcome = Some(kept),
             Input::Startup(response) => self.startup = Some(response),
-            Input::Pulse(answer) => self.pulse.note(&answer, self.by.clock.now()),
-            Input::Budget(asked, budget) => self.allowance.note(asked, budget),
+            Input::Probe(answer) => self.probe.handle_result(&answer, self.runner.clock.now()),
+            Input::Budget(asked, budget) => self.pdb_cache.store(asked, budget),
             Input::Workload(seen, displaced) => {
-                self.workload.ends(WORKLOAD_EVERY);
-                if let (Some(known), Some(seen)) = (&mut self.displaced, displaced) {
-                    known.note(seen);
+                self.workload_poll.finish(WORKLOAD_POLL_INTERVAL);
+                if let (Some(known), Some(seen)) = (&mut self.preemptions, displaced) {
+                    known.update(seen);
                 }
                 if let Err(error @ ClusterError::Forbidden { .. }) = &*seen {
-                    self.note_refused(error.to_string());
+                    self.handle_forbidden(error.to_string());
                 }
                 if let Ok(workload) = *seen {
-                    self.sighting.see_workload(workload);
-                    if self.record_gone && self.sighting.known_workload().is_some() && self.namespace_ends {
-                        self.workload.due = Instant::now() + LOOK_EVERY;
-                    } else if self.record_gone && self.sighting.known_workload().is_some() {
+                    self.cache.update_workload(workload);
+                    if self.record_gone && self.cache.known_workload().is_some() && self.namespace_terminating {
+                        self.workload_poll.due = Instant::now() + RECONCILE_INTERVAL;
+                    } else if self.record_gone && self.cache.known_workload().is_some() {
                         let message = "the record was deleted during the run".to_owned();
-                        self.stop = Some(Stop::Refused { message });
+                        self.stop = Some(StopReason::Refused { message });
                     }
                 }
             }
             Input::Record(version, read) => {
-                self.record.ends(RECORD_EVERY);
+                self.record.finish(RECORD_POLL_INTERVAL);
                 match *read {
-                    Err(error @ StoreError::Forbidden { .. }) => self.note_refused(error.to_string()),
+                    Err(error @ StoreError::Forbidden { .. }) => self.handle_forbidden(error.to_string()),
                     // Ignore a read that predates this process's last write.
-                    Ok(Some(stored)) if version == journal.version => match journal.take_in(stored) {
-                        Appended::Done => {}
-                        Appended::Lost => self.stop = Some(lost_to_somebody()),
-                        Appended::Vanished => self.record_missing = true,
+                    Ok(Some(stored)) if version == journal.version => match journal.merge_read(stored) {
+                        AppendResult::Done => {}
+                        AppendResult::Lost => self.stop = Some(lost_to_unknown_holder()),
+                        AppendResult::RecordDeleted => self.record_missing = true,
                     },
                     _ => {}
                 }
@@ -69,71 +72,74 @@ impl<C: Cluster + Sync, S: Store + Sync> Loop<'_, C, S> {
         }
     }
 
-    pub(super) fn note_change(&mut self, change: PodChange) {
-        if !matches!(change, PodChange::Blind(_)) {
-            self.pulse.hear();
+    pub(super) fn handle_pod_change(&mut self, change: PodWatchEvent) {
+        if !matches!(change, PodWatchEvent::Disconnected(_)) {
+            self.probe.mark_reachable();
         }
-        self.sighting.note(change, self.by.clock.now());
+        self.cache.apply(change, self.runner.clock.now());
     }
 
     /// After a suspension, relists the pods. Nothing is evaluated or sent until that completes.
-    pub(super) fn note_gap(&mut self) {
-        let (moment, since) = std::mem::replace(&mut self.looked, (Moment::now(), self.by.clock.now()));
+    pub(super) fn detect_suspension(&mut self) {
+        let (moment, since) =
+            std::mem::replace(&mut self.last_reconcile, (DualInstant::now(), self.runner.clock.now()));
         let gap = moment.elapsed();
-        if gap >= STOOD_STILL
-            && let Some(workload) = self.sighting.known_workload()
+        if gap >= SUSPENSION_THRESHOLD
+            && let Some(workload) = self.cache.known_workload()
         {
-            self.pods = self.by.cluster.watch(&workload, None);
+            self.pods = self.runner.cluster.watch(&workload, None);
             let message = format!("no pod updates were processed for {}s; relisting pods", gap.as_secs());
-            self.sighting.note(PodChange::Blind(message), since);
-            self.listing_until = Some(Instant::now() + LISTS_WITHIN);
+            self.cache.apply(PodWatchEvent::Disconnected(message), since);
+            self.listing_until = Some(Instant::now() + RELIST_GRACE);
         }
     }
 
-    pub(super) fn note_silence(&mut self) {
-        let now = self.by.clock.now();
-        self.pulse.look(now);
-        let unsafe_hold = !self.hold.is_safe();
-        let known = self.unsafe_hold.take().filter(|_| unsafe_hold);
+    pub(super) fn detect_outage(&mut self) {
+        let now = self.runner.clock.now();
+        self.probe.check_overdue(now);
+        let unsafe_hold = !self.lease.is_valid();
+        let known = self.lease_expired.take().filter(|_| unsafe_hold);
         let words = || (now, "the lease was not renewed in time".to_owned());
-        self.unsafe_hold = known.or_else(|| unsafe_hold.then(words));
-        self.time.pass(self.silence().is_some(), self.pulse.heard, STOOD_STILL);
+        self.lease_expired = known.or_else(|| unsafe_hold.then(words));
+        self.connected_clock.advance(self.outage().is_some(), self.probe.last_response, SUSPENSION_THRESHOLD);
     }
 
     /// The record was deleted, either with its workload or by a user.
-    pub(super) fn note_vanished(&mut self) {
+    pub(super) fn handle_record_deleted(&mut self) {
         self.record_gone = true;
-        self.workload.due = Instant::now();
+        self.workload_poll.due = Instant::now();
     }
 
     /// A permission was revoked. Drain pending requests and record the stop if possible. Without a pod list or a valid
     /// lease, stop immediately.
-    pub(super) fn note_refused(&mut self, message: String) {
-        if self.sighting.listed && self.hold.is_safe() {
+    pub(super) fn handle_forbidden(&mut self, message: String) {
+        if self.cache.listed && self.lease.is_valid() {
             self.command = Some(Command::Refused { message });
         } else {
-            self.stop = Some(Stop::Refused { message });
+            self.stop = Some(StopReason::Refused { message });
         }
     }
 
-    pub(super) fn note_renewed(&mut self, hold: Hold, renewed: Renewed) {
-        self.hold = hold;
-        let mut next = Instant::now() + LOOK_EVERY;
+    pub(super) fn handle_renewal(&mut self, hold: HeldLease, renewed: RenewResult) {
+        self.lease = hold;
+        let mut next = Instant::now() + RECONCILE_INTERVAL;
         match renewed {
-            Renewed::Yes => {
-                self.unanswered = None;
-                next = self.hold.next_renewal();
+            RenewResult::Renewed => {
+                self.renewal_outage = None;
+                next = self.lease.next_renewal();
             }
-            Renewed::Refused(message) => self.note_refused(message),
-            Renewed::NamespaceEnds => {
-                self.namespace_ends = true;
-                self.note_vanished();
+            RenewResult::Refused(message) => self.handle_forbidden(message),
+            RenewResult::NamespaceTerminating => {
+                self.namespace_terminating = true;
+                self.handle_record_deleted();
             }
-            Renewed::Unknown(message) => {
-                self.unanswered.get_or_insert((self.by.clock.now(), message));
+            RenewResult::Unknown(message) => {
+                self.renewal_outage.get_or_insert((self.runner.clock.now(), message));
             }
-            Renewed::Lost(holder) => self.stop = Some(Stop::LostLock { holder: readable(&holder), became: None }),
+            RenewResult::Lost(holder) => {
+                self.stop = Some(StopReason::LostLease { holder: format_holder(&holder), takeover: None })
+            }
         }
-        self.renewal = Chore::at(next);
+        self.renewal = PeriodicTask::at(next);
     }
 }

@@ -3,23 +3,24 @@
 use std::time::Duration;
 
 use super::super::journal::Journal;
-use crate::core::lock::readable;
-use crate::core::rollout::outcome::Stop;
+use crate::core::lock::format_holder;
+use crate::core::rollout::outcome::StopReason;
 use crate::store::Store;
 
 /// Timeout for the final read.
-const PATIENCE: Duration = Duration::from_secs(5);
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Adds the current lease holder and the run's fate to a lost-lease stop, as far as they can be read.
-pub(super) async fn told_anew(stop: Stop, store: &impl Store, journal: &Journal) -> Stop {
-    let Stop::LostLock { mut holder, .. } = stop else { return stop };
+pub(super) async fn with_takeover_details(stop: StopReason, store: &impl Store, journal: &Journal) -> StopReason {
+    let StopReason::LostLease { mut holder, .. } = stop else { return stop };
     let read = async { tokio::join!(store.read(&journal.subject), store.read_lease(&journal.subject)) };
-    let Ok((stored, lease)) = tokio::time::timeout(PATIENCE, read).await else {
-        return Stop::LostLock { holder, became: None };
+    let Ok((stored, lease)) = tokio::time::timeout(FINAL_READ_TIMEOUT, read).await else {
+        return StopReason::LostLease { holder, takeover: None };
     };
     if let Ok(Some(now)) = lease.map(|lease| lease.and_then(|lease| lease.holder)) {
-        holder = readable(&now);
+        holder = format_holder(&now);
     }
-    let became = stored.ok().zip(journal.record.run.as_ref()).and_then(|(now, known)| now.record.became_of(known));
-    Stop::LostLock { holder, became }
+    let takeover =
+        stored.ok().zip(journal.record.run.as_ref()).and_then(|(now, known)| now.record.describe_takeover(known));
+    StopReason::LostLease { holder, takeover }
 }

@@ -5,138 +5,142 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::core::backoff::Backoff;
-use crate::core::eviction::case::{Case, Wish, others};
+use crate::core::eviction::case::{DesiredEviction, PodEviction, other_drivers};
 use crate::core::eviction::event::{BudgetView, Mode, PodEvent};
-use crate::core::eviction::outcome::{Fate, PodResult};
-use crate::core::eviction::seen::Seen;
-use crate::core::eviction::write::{Handle, Write};
+use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
+use crate::core::eviction::seen::EvictionObservation;
+use crate::core::eviction::write::{EvictionObjectRef, Write};
 use crate::core::time::after;
 
 /// Backoff after a failed write.
 const WRITE_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(10) };
 
-const MOST_TRIES: u32 = 5;
+const MAX_CLEANUP_RETRIES: u32 = 5;
 
-pub(super) struct Lane {
-    pub case: Case,
+pub(super) struct PodSlot {
+    pub eviction: PodEviction,
     /// A write is in flight.
     pub busy: bool,
     /// An event arrived since the last reconcile.
-    pub stale: bool,
+    pub dirty: bool,
     /// When to reconcile if no event arrives.
-    pub wake_at: Option<Timestamp>,
+    pub requeue_at: Option<Timestamp>,
     /// End of the write backoff.
-    rest_until: Option<Timestamp>,
+    backoff_until: Option<Timestamp>,
     failures: u32,
     /// When writes started failing with 403.
     pub forbidden_since: Option<Timestamp>,
     /// When the controllers stopped making progress.
-    pub neglected_since: Option<Timestamp>,
+    pub stalled_since: Option<Timestamp>,
     pub budgets: Vec<BudgetView>,
     /// When the PDBs were last requested.
-    pub asked_at: Option<Timestamp>,
+    pub budgets_polled_at: Option<Timestamp>,
     pub last: Option<PodEvent>,
 }
 
 /// Extra time for controllers that have already written to this pod's `Eviction`: they exist, but may be slow.
-const SLOW: Duration = Duration::from_secs(25);
+const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
 
-impl Lane {
+impl PodSlot {
     /// Tracks how long the controllers have left work pending.
-    pub fn note_neglect(&mut self, neglected: bool, seen: &Seen<'_>) {
-        let from = if others(seen).is_empty() { seen.now } else { after(seen.now, SLOW) };
-        self.neglected_since = neglected.then(|| self.neglected_since.unwrap_or(from));
+    pub fn track_stall(&mut self, neglected: bool, seen: &EvictionObservation<'_>) {
+        let from = if other_drivers(seen).is_empty() { seen.now } else { after(seen.now, SLOW_CONTROLLER_GRACE) };
+        self.stalled_since = neglected.then(|| self.stalled_since.unwrap_or(from));
     }
 
-    pub(super) const fn new(case: Case) -> Self {
+    pub(super) const fn new(eviction: PodEviction) -> Self {
         Self {
-            case,
+            eviction,
             busy: false,
-            stale: true,
-            wake_at: None,
-            rest_until: None,
+            dirty: true,
+            requeue_at: None,
+            backoff_until: None,
             failures: 0,
             forbidden_since: None,
-            neglected_since: None,
+            stalled_since: None,
             budgets: Vec::new(),
-            asked_at: None,
+            budgets_polled_at: None,
             last: None,
         }
     }
 
     /// Whether to reconcile now.
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
-        let rests = self.rest_until.is_some_and(|until| now < until);
-        !self.busy && !rests && (self.stale || self.wake_at.is_some_and(|at| at <= now))
+        let rests = self.backoff_until.is_some_and(|until| now < until);
+        !self.busy && !rests && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
     }
 
     /// Whether no writes remain. Cleanup writes are retried a limited number of times.
     pub(super) fn is_finished(&self) -> bool {
-        self.case.is_over() && !self.busy && (!self.stale || self.failures > MOST_TRIES)
+        self.eviction.is_finished() && !self.busy && (!self.dirty || self.failures > MAX_CLEANUP_RETRIES)
     }
 
     /// Whether the pod's eviction has completed.
-    pub(super) fn has_left(&self) -> bool {
-        matches!(&self.case.wish, Wish::Over(fate) if fate.is_evicted())
+    pub(super) fn is_evicted(&self) -> bool {
+        matches!(&self.eviction.desired, DesiredEviction::Finished(fate) if fate.is_evicted())
     }
 
     /// The next requeue time.
-    pub(super) fn next_look(&self) -> Option<Timestamp> {
+    pub(super) fn next_reconcile(&self) -> Option<Timestamp> {
         if self.busy {
             return None;
         }
-        match self.rest_until {
-            Some(until) if self.stale => Some(until),
-            Some(until) => self.wake_at.map(|at| at.max(until)),
-            None if self.stale => Some(Timestamp::MIN),
-            None => self.wake_at,
+        match self.backoff_until {
+            Some(until) if self.dirty => Some(until),
+            Some(until) => self.requeue_at.map(|at| at.max(until)),
+            None if self.dirty => Some(Timestamp::MIN),
+            None => self.requeue_at,
         }
     }
 
-    pub(super) fn got_through(&mut self) {
-        (self.failures, self.rest_until, self.forbidden_since) = (0, None, None);
+    pub(super) fn reset_backoff(&mut self) {
+        (self.failures, self.backoff_until, self.forbidden_since) = (0, None, None);
     }
 
     /// Backs off exponentially.
-    pub(super) fn rest(&mut self, now: Timestamp) {
+    pub(super) fn back_off(&mut self, now: Timestamp) {
         let pause = WRITE_BACKOFF.delay(self.failures);
         self.failures += 1;
-        self.rest_until = Some(after(now, pause));
-        self.stale = true;
+        self.backoff_until = Some(after(now, pause));
+        self.dirty = true;
     }
 
     /// The pod's outcome, including for an unfinished eviction.
     pub(super) fn result(&self, namespace: &str, mode: Mode) -> PodResult {
-        let fate = match &self.case.wish {
-            Wish::Over(fate) => fate.clone(),
-            Wish::Queued | Wish::Leave => Fate::Stays { message: "its eviction had not started".to_owned() },
+        let outcome = match &self.eviction.desired {
+            DesiredEviction::Finished(outcome) => outcome.clone(),
+            DesiredEviction::Queued | DesiredEviction::Evict => {
+                PodEvictionOutcome::NotEvicted { message: "its eviction had not started".to_owned() }
+            }
             // No request was created.
-            Wish::Stay { why, .. } if self.last.is_none() => Fate::Stays { message: why.clone() },
-            Wish::Stay { .. } => {
-                let request = &self.case.request;
+            DesiredEviction::Withdraw { reason, .. } if self.last.is_none() => {
+                PodEvictionOutcome::NotEvicted { message: reason.clone() }
+            }
+            DesiredEviction::Withdraw { .. } => {
+                let request = &self.eviction.request_name;
                 let withdraw = match mode {
                     Mode::Api => String::new(),
                     Mode::Request | Mode::Drive => format!(": kubectl delete evictionrequest {request} -n {namespace}"),
                 };
-                Fate::Stays {
+                PodEvictionOutcome::NotEvicted {
                     message: format!("the withdrawal was not confirmed, the pod may still be evicted{withdraw}"),
                 }
             }
         };
-        let (name, uid) = (self.case.target.name.clone(), self.case.target.uid.clone());
-        PodResult { name, uid, node: self.last.as_ref().and_then(|last| last.node.clone()), fate }
+        let (name, uid) = (self.eviction.target.name.clone(), self.eviction.target.uid.clone());
+        PodResult { name, uid, node: self.last.as_ref().and_then(|last| last.node.clone()), outcome }
     }
 }
 
 /// The existing object that a write modifies.
-pub(super) const fn object(write: &Write) -> Option<&Handle> {
+pub(super) const fn object(write: &Write) -> Option<&EvictionObjectRef> {
     match write {
-        Write::Intend { request: object, .. }
-        | Write::Answer { request: object, .. }
-        | Write::Forget { request: object }
-        | Write::Refresh { eviction: object, .. }
-        | Write::Progress { eviction: object, .. }
+        Write::SetIntent { request: object, .. }
+        | Write::UpdateRequestStatus { request: object, .. }
+        | Write::DeleteRequest { request: object }
+        | Write::UpdateMetadata { eviction: object, .. }
+        | Write::UpdateStatus { eviction: object, .. }
         | Write::Report { eviction: object, .. } => Some(object),
-        Write::Request(_) | Write::Create(_) | Write::Evict(_) => None,
+        Write::CreateRequest(_) | Write::CreateEviction(_) | Write::Evict(_) => None,
     }
 }

@@ -7,34 +7,34 @@ use jiff::Timestamp;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::task::JoinHandle;
 
-use super::{Intention, Operator};
+use super::{EvictionRunner, EvictionSpec};
 use crate::clock::Clock;
 use crate::cluster::lifecycle::Lifecycle;
 use crate::core::eviction::event::{Event, Mode};
 use crate::core::eviction::objects::Target;
-use crate::core::eviction::outcome::Stop;
-use crate::engine::drive::Evicts;
+use crate::core::eviction::outcome::EvictStopReason;
+use crate::engine::drive::PodEvictor;
 
 /// Retry interval for discovering the lifecycle API.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
 
 /// Receives eviction events.
-pub type Tell = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
+pub type EvictionEventCallback = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
 
 /// The eviction tasks of a run.
-pub struct Leavers<L> {
+pub struct EvictionTasks<L> {
     pub lifecycle: L,
     pub clock: Arc<dyn Clock>,
     pub namespace: String,
     pub operator: String,
-    pub tell: Tell,
-    pub tasks: Mutex<Vec<(UnboundedSender<Stop>, JoinHandle<()>)>>,
+    pub on_event: EvictionEventCallback,
+    pub tasks: Mutex<Vec<(UnboundedSender<EvictStopReason>, JoinHandle<()>)>>,
 }
 
-impl<L: Lifecycle + Clone + Send + Sync + 'static> Evicts for Leavers<L> {
+impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<L> {
     fn begin(&self, target: Target) {
         let (send, mut stops) = mpsc::unbounded_channel();
-        let (lifecycle, clock, tell) = (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.tell));
+        let (lifecycle, clock, tell) = (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.on_event));
         let (namespace, operator) = (self.namespace.clone(), self.operator.clone());
         let task = tokio::spawn(async move {
             // Never assume that the API is absent: that would skip the pod's responders.
@@ -42,9 +42,9 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> Evicts for Leavers<L> {
                 if let Ok(is_served) = lifecycle.is_served().await {
                     break is_served;
                 }
-                tokio::select! { () = tokio::time::sleep(ASK_AGAIN) => {}, _ = stops.recv() => return }
+                tokio::select! { () = tokio::time::sleep(DISCOVERY_RETRY) => {}, _ = stops.recv() => return }
             };
-            let intention = Intention {
+            let intention = EvictionSpec {
                 targets: vec![target],
                 // Permission to drive is only tested if no controller responds.
                 mode: if is_served { Mode::Request } else { Mode::Api },
@@ -53,27 +53,27 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> Evicts for Leavers<L> {
                 deadline: None,
                 stops,
             };
-            let by = Operator { lifecycle: &lifecycle, clock: &*clock, namespace, operator, context: None };
+            let by = EvictionRunner { lifecycle: &lifecycle, clock: &*clock, namespace, operator, context: None };
             by.evict(intention, &mut |at, event| tell(at, event)).await;
         });
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((send, task));
     }
 
-    fn withdraw(&self) {
+    fn cancel_all(&self) {
         for (stop, _) in &*self.tasks.lock().unwrap_or_else(PoisonError::into_inner) {
             // Fails if the task has finished.
-            let _ = stop.send(Stop::Interrupted { signal: 15 });
+            let _ = stop.send(EvictStopReason::Interrupted { signal: 15 });
         }
     }
 }
 
-impl<L> Leavers<L>
+impl<L> EvictionTasks<L>
 where
-    Self: Evicts,
+    Self: PodEvictor,
 {
     /// Withdraws pending evictions and waits for their tasks.
     pub async fn finish(&self) {
-        self.withdraw();
+        self.cancel_all();
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         for (_, task) in tasks {
             let _ = task.await;

@@ -6,7 +6,7 @@ mod leavers;
 mod watches;
 mod work;
 
-pub use leavers::{Leavers, Tell};
+pub use leavers::{EvictionEventCallback, EvictionTasks};
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use tokio::time::Instant;
 use crate::clock::Clock;
 use crate::core::eviction::event::{Event, Mode};
 use crate::core::eviction::objects::Target;
-use crate::core::eviction::outcome::Stop;
+use crate::core::eviction::outcome::EvictStopReason;
 
 /// Receives eviction events.
-pub type Report<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
+pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
 
 /// How long the controllers may leave work pending before they are assumed absent.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs evictions in one namespace.
-pub struct Operator<'a, L> {
+pub struct EvictionRunner<'a, L> {
     pub lifecycle: &'a L,
     pub clock: &'a dyn Clock,
     pub namespace: String,
@@ -37,7 +37,7 @@ pub struct Operator<'a, L> {
 }
 
 /// The pods to evict, and how.
-pub struct Intention {
+pub struct EvictionSpec {
     /// In eviction order.
     pub targets: Vec<Target>,
     pub mode: Mode,
@@ -47,5 +47,5 @@ pub struct Intention {
     pub max_unavailable: Option<usize>,
     pub deadline: Option<Instant>,
     /// Stop requests, such as signals.
-    pub stops: mpsc::UnboundedReceiver<Stop>,
+    pub stops: mpsc::UnboundedReceiver<EvictStopReason>,
 }

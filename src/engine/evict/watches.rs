@@ -2,33 +2,33 @@
 
 use futures::stream::{BoxStream, StreamExt, pending};
 
-use super::Intention;
-use crate::cluster::lifecycle::{Change, Lifecycle, Selection};
+use super::EvictionSpec;
+use crate::cluster::lifecycle::{Lifecycle, LifecycleWatchEvent, TargetPodFilter};
 use crate::core::eviction::event::Mode;
 use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
 
 pub(super) struct Watches {
     /// All pods in the namespace, since replacements may have any labels. Only the target if availability is not
     /// tracked.
-    pub pods: BoxStream<'static, Change<TargetPod>>,
-    pub requests: BoxStream<'static, Change<RequestView>>,
-    pub evictions: BoxStream<'static, Change<EvictionView>>,
+    pub pods: BoxStream<'static, LifecycleWatchEvent<TargetPod>>,
+    pub requests: BoxStream<'static, LifecycleWatchEvent<RequestView>>,
+    pub evictions: BoxStream<'static, LifecycleWatchEvent<EvictionView>>,
     /// Which of the three initial lists are outstanding. Nothing is written until all have arrived.
-    pub missing: [bool; 3],
+    pub unsynced: [bool; 3],
 }
 
 impl Watches {
-    pub(super) fn open<L: Lifecycle>(by: &L, namespace: &str, intention: &Intention) -> Self {
+    pub(super) fn open<L: Lifecycle>(by: &L, namespace: &str, intention: &EvictionSpec) -> Self {
         let only = match &*intention.targets {
             [only] if intention.max_unavailable.is_none() => Some(only.name.to_string()),
             _ => None,
         };
         let has_objects = intention.mode != Mode::Api;
         Self {
-            pods: by.watch_targets(namespace, &Selection { labels: String::new(), name: only }),
+            pods: by.watch_targets(namespace, &TargetPodFilter { labels: String::new(), name: only }),
             requests: if has_objects { by.watch_requests(namespace) } else { pending().boxed() },
             evictions: if has_objects { by.watch_evictions(namespace) } else { pending().boxed() },
-            missing: [true, has_objects, has_objects],
+            unsynced: [true, has_objects, has_objects],
         }
     }
 }

@@ -9,17 +9,17 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use self::attend::{Attended, Post};
+use self::attend::{ResponderTaskResult, ResponderTaskRunner};
 use crate::clock::Clock;
 use crate::cluster::assignments::{Assignment, Assignments};
-use crate::cluster::lifecycle::{Change, Lifecycle};
-use crate::core::eviction::duty::is_our_turn;
-use crate::core::eviction::duty_event::{DutyState, Event, Tally};
+use crate::cluster::lifecycle::{Lifecycle, LifecycleWatchEvent};
+use crate::core::eviction::duty::is_active_responder;
+use crate::core::eviction::duty_event::{Event, ResponderTaskState, ResponderTotals};
 use crate::core::rollout::event::Level;
 use crate::hook::Hook;
 
 /// Receives responder events.
-pub type Tell<'a> = &'a (dyn Fn(Timestamp, &Event) + Sync);
+pub type ResponderEventSink<'a> = &'a (dyn Fn(Timestamp, &Event) + Sync);
 
 /// A responder's name, clients and pod scope.
 pub struct Responder<'a, A, L, H> {
@@ -38,10 +38,10 @@ pub struct Responder<'a, A, L, H> {
 
 /// The shutdown phase.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Closing {
-    Open,
+pub enum ShutdownPhase {
+    Running,
     /// Start no new hooks; let running ones finish.
-    Finishing,
+    Draining,
     /// Stop running hooks.
     Stopping,
 }
@@ -51,35 +51,39 @@ type View = watch::Receiver<Option<Assignment>>;
 
 impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H> {
     /// Runs until shutdown is requested and all tasks have ended.
-    pub async fn respond(&self, mut closing: watch::Receiver<Closing>, tell: Tell<'_>) -> Tally {
+    pub async fn respond(
+        &self,
+        mut closing: watch::Receiver<ShutdownPhase>,
+        on_event: ResponderEventSink<'_>,
+    ) -> ResponderTotals {
         let listening = Event::Listening {
             responder: self.name.into(),
             context: self.context.clone(),
             namespace: self.namespace.clone(),
             selector: self.selector.clone(),
         };
-        tell(self.clock.now(), &listening);
+        on_event(self.clock.now(), &listening);
         let mut changes = self.assignments.watch_assignments(self.namespace.as_deref(), self.name);
         let mut views: BTreeMap<Box<str>, watch::Sender<Option<Assignment>>> = BTreeMap::new();
         // Evictions already handled or skipped.
         let mut passed: BTreeSet<Box<str>> = BTreeSet::new();
         let mut duties = FuturesUnordered::new();
-        let (mut tally, mut last_error) = (Tally::default(), None);
-        while *closing.borrow() == Closing::Open || !duties.is_empty() {
+        let (mut tally, mut last_error) = (ResponderTotals::default(), None);
+        while *closing.borrow() == ShutdownPhase::Running || !duties.is_empty() {
             tokio::select! {
                 Some(change) = changes.next() => {
-                    let fresh = self.see(change, &views, &mut passed, &mut last_error, tell);
-                    let is_open = *closing.borrow() == Closing::Open;
-                    for assignment in fresh.into_iter().filter(|one| is_open && is_our_turn(&one.eviction, self.name)) {
+                    let fresh = self.on_watch_event(change, &views, &mut passed, &mut last_error, on_event);
+                    let is_open = *closing.borrow() == ShutdownPhase::Running;
+                    for assignment in fresh.into_iter().filter(|one| is_open && is_active_responder(&one.eviction, self.name)) {
                         let (sender, view) = watch::channel(Some(assignment.clone()));
                         views.insert(assignment.eviction.uid.clone(), sender);
-                        duties.push(Post { by: self, tell, assignment }.attend(view, closing.clone()));
+                        duties.push(ResponderTaskRunner { responder: self, on_event, assignment }.run(view, closing.clone()));
                     }
                 }
-                Some(Attended { uid, state, place }) = duties.next() => {
+                Some(ResponderTaskResult { uid, state, pod }) = duties.next() => {
                     views.remove(&uid);
                     passed.insert(uid);
-                    count(&mut tally, state, place);
+                    count(&mut tally, state, pod);
                 }
                 Ok(()) = closing.changed() => {}
             }
@@ -88,13 +92,13 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
     }
 
     /// Forwards a watch event to the running tasks, and returns the Evictions that have no task.
-    fn see(
+    fn on_watch_event(
         &self,
-        change: Change<Assignment>,
+        change: LifecycleWatchEvent<Assignment>,
         views: &BTreeMap<Box<str>, watch::Sender<Option<Assignment>>>,
         passed: &mut BTreeSet<Box<str>>,
         last_error: &mut Option<String>,
-        tell: Tell<'_>,
+        tell: ResponderEventSink<'_>,
     ) -> Vec<Assignment> {
         let mut fresh = Vec::new();
         let mut show = |assignment: Assignment, passed: &BTreeSet<Box<str>>| {
@@ -105,7 +109,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
             }
         };
         match change {
-            Change::Listed(all) => {
+            LifecycleWatchEvent::Listed(all) => {
                 *last_error = None;
                 let there: BTreeSet<Box<str>> = all.iter().map(|one| one.eviction.uid.clone()).collect();
                 passed.retain(|uid| there.contains(uid));
@@ -116,31 +120,33 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
                     view.send_replace(None);
                 }
             }
-            Change::Seen(assignment) => show(assignment, passed),
-            Change::Deleted(uid) => {
+            LifecycleWatchEvent::Applied(assignment) => show(assignment, passed),
+            LifecycleWatchEvent::Deleted(uid) => {
                 passed.remove(&uid);
                 if let Some(view) = views.get(&uid) {
                     view.send_replace(None);
                 }
             }
             // The watch keeps retrying, so warn once per reason.
-            Change::Blind { reason, .. } if last_error.as_ref() != Some(&reason) => {
+            LifecycleWatchEvent::Disconnected { reason, .. } if last_error.as_ref() != Some(&reason) => {
                 let message = format!("cannot watch Evictions: {reason}");
                 tell(self.clock.now(), &Event::Notice { level: Level::Warning, message });
                 *last_error = Some(reason);
             }
-            Change::Blind { .. } => {}
+            LifecycleWatchEvent::Disconnected { .. } => {}
         }
         fresh
     }
 }
 
-fn count(tally: &mut Tally, state: Option<DutyState>, place: String) {
+fn count(tally: &mut ResponderTotals, state: Option<ResponderTaskState>, place: String) {
     match state {
-        Some(DutyState::Done) => tally.done += 1,
-        Some(DutyState::Declined) => tally.declined += 1,
-        Some(DutyState::Stopped) => tally.stopped += 1,
-        Some(DutyState::Begun | DutyState::Working | DutyState::Resting) => tally.left.push(place),
+        Some(ResponderTaskState::Done) => tally.done += 1,
+        Some(ResponderTaskState::Declined) => tally.declined += 1,
+        Some(ResponderTaskState::Stopped) => tally.stopped += 1,
+        Some(ResponderTaskState::Started | ResponderTaskState::Working | ResponderTaskState::Retrying) => {
+            tally.unfinished.push(place)
+        }
         None => {}
     }
 }

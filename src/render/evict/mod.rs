@@ -18,7 +18,7 @@ use super::json::Json;
 use super::live::Live;
 use super::mode::{Mode, OutputFlag, Progress};
 use super::sink::Sink;
-use super::{Both, Reporter, Streams};
+use super::{Reporter, Streams, TeeReporter};
 use crate::core::eviction::event::Event;
 
 /// The reporter for a mode.
@@ -35,5 +35,5 @@ pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
         Progress::Json => Box::new(Json::new(stderr)),
         Progress::Quiet => return output,
     };
-    Box::new(Both(progress, output))
+    Box::new(TeeReporter(progress, output))
 }

@@ -7,8 +7,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::wording;
 use crate::core::eviction::event::{Event, PodEvent, PodState};
-use crate::core::eviction::objects::{ResponderView, Turn};
-use crate::core::eviction::outcome::Stop;
+use crate::core::eviction::objects::{ResponderState, ResponderView};
+use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::pod::PodUid;
 use crate::core::rollout::event::Level;
 use crate::render::sink::Sink;
@@ -21,33 +21,33 @@ pub struct Plain {
 }
 
 /// Interval of the "wait" line while nothing changes.
-const SILENCE: SignedDuration = SignedDuration::from_secs(30);
+const WAIT_LOG_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum number of names in a line.
-const NAMED: usize = 5;
+const MAX_NAMES: usize = 5;
 
 impl Plain {
     pub const fn new(to: Sink) -> Self {
         Self { to, pods: BTreeMap::new(), last_line: None }
     }
 
-    /// `sentence` must be sanitized.
-    fn line(&mut self, at: Timestamp, word: &str, sentence: &str) {
+    /// `message` must be sanitized.
+    fn line(&mut self, at: Timestamp, word: &str, message: &str) {
         self.last_line = Some(at);
-        self.to.put(&text::log_line(at, word, sentence));
+        self.to.write(&text::log_line(at, word, message));
     }
 
     fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
-        let sentence = sentence(pod);
+        let message = pod_message(pod);
         let last = self.pods.insert(pod.uid.clone(), pod.clone());
         // The first line already lists the queued pods.
         let is_news = match &last {
             None => pod.state != PodState::Queued,
-            Some(last) => self::sentence(last) != sentence,
+            Some(last) => self::pod_message(last) != message,
         };
         if is_news {
             let tries =
                 pod.blocked.as_ref().map_or(String::new(), |blocked| format!(" ({})", wording::tries(blocked, at)));
-            self.line(at, "pod", &format!("{sentence}{tries}"));
+            self.line(at, "pod", &format!("{message}{tries}"));
         }
     }
 }
@@ -57,32 +57,32 @@ pub fn notice(event: &Event) -> Option<String> {
     match event {
         Event::Pod(pod) if pod.state == PodState::Blocked && pod.blocked.as_ref()?.budgets.is_empty() => None,
         Event::Pod(pod) if matches!(pod.state, PodState::Responding | PodState::Blocked | PodState::Evicted) => {
-            Some(format!("eviction of {}", sentence(pod)))
+            Some(format!("eviction of {}", pod_message(pod)))
         }
         Event::Notice { message, .. } => Some(message.clone()),
         Event::Result(result) => match &result.stopped {
-            Some(Stop::Refused { message }) => Some(format!("an eviction failed: {message}")),
-            Some(Stop::Interrupted { .. } | Stop::TimedOut) | None => None,
+            Some(EvictStopReason::Refused { message }) => Some(format!("an eviction failed: {message}")),
+            Some(EvictStopReason::Interrupted { .. } | EvictStopReason::TimedOut) | None => None,
         },
         Event::Started(_) | Event::Pod(_) | Event::Mode { .. } => None,
     }
 }
 
 /// `web-1 on node-a: Blocked: …`.
-fn sentence(pod: &PodEvent) -> String {
-    let node = pod.node.as_deref().map_or(String::new(), |node| format!(" on {}", text::clean(node)));
-    let (_, _, word) = wording::look(pod.state);
+fn pod_message(pod: &PodEvent) -> String {
+    let node = pod.node.as_deref().map_or(String::new(), |node| format!(" on {}", text::sanitize(node)));
+    let (_, _, word) = wording::pod_style(pod.state);
     let detail = wording::detail(pod);
     let tail = if detail.is_empty() { String::new() } else { format!(": {detail}") };
-    format!("{}{node}: {word}{tail}", text::clean(&pod.name))
+    format!("{}{node}: {word}{tail}", text::sanitize(&pod.name))
 }
 
-/// The active responder's status, without the message that `sentence` already shows.
-fn waited_for(pod: &PodEvent, now: Timestamp) -> String {
-    if let Some((name, since)) = wording::unanswered(pod) {
-        return format!("no response from {} for {}", text::clean(name), text::age_at(since, now));
+/// The active responder's status, without the message that `pod_message` already shows.
+fn responder_status(pod: &PodEvent, now: Timestamp) -> String {
+    if let Some((name, since)) = wording::unresponsive_responder(pod) {
+        return format!("no response from {} for {}", text::sanitize(name), text::age_at(since, now));
     }
-    let active = pod.responders.iter().find(|responder| responder.turn == Turn::Active);
+    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active);
     active.map_or(String::new(), |active| {
         wording::report(&ResponderView { message: "".into(), ..active.clone() }, now, usize::MAX)
     })
@@ -95,18 +95,18 @@ impl Reporter<Event> for Plain {
                 let context =
                     started.context.as_deref().map_or(String::new(), |context| format!(", context {context}"));
                 let pods = text::plural(started.pods.len(), "pod");
-                let names = text::list(started.pods.iter().map(|name| &**name), NAMED);
+                let names = text::list(started.pods.iter().map(|name| &**name), MAX_NAMES);
                 let head = format!("{pods} in namespace {}{context}, ", started.namespace);
                 let most = started.max_unavailable;
                 let mode = wording::mode(started.mode);
-                self.line(at, "evict", &format!("{}{most} at a time: {names}; {mode}", text::clean(&head)));
+                self.line(at, "evict", &format!("{}{most} at a time: {names}; {mode}", text::sanitize(&head)));
             }
             Event::Pod(pod) => self.pod(at, pod),
-            Event::Mode { message, .. } => self.line(at, "mode", &text::clean(message)),
-            Event::Notice { level: Level::Info, message } => self.line(at, "info", &text::clean(message)),
-            Event::Notice { level: Level::Warning, message } => self.line(at, "warning", &text::clean(message)),
+            Event::Mode { message, .. } => self.line(at, "mode", &text::sanitize(message)),
+            Event::Notice { level: Level::Info, message } => self.line(at, "info", &text::sanitize(message)),
+            Event::Notice { level: Level::Warning, message } => self.line(at, "warning", &text::sanitize(message)),
             Event::Result(result) => {
-                let words = super::summary::words(result);
+                let words = super::summary::headline(result);
                 self.line(at, "result", &format!("exit code {}: {words}", result.exit_code));
             }
         }
@@ -114,7 +114,7 @@ impl Reporter<Event> for Plain {
 
     fn tick(&mut self, now: Timestamp) {
         let Some(last) = self.last_line else { return };
-        if now.duration_since(last) < SILENCE {
+        if now.duration_since(last) < WAIT_LOG_INTERVAL {
             return;
         }
         let waits = |pod: &&PodEvent| !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays);
@@ -122,10 +122,10 @@ impl Reporter<Event> for Plain {
         let since = text::age_at(pod.since, now);
         let more = match &pod.blocked {
             Some(blocked) => wording::tries(blocked, now),
-            None => waited_for(&pod, now),
+            None => responder_status(&pod, now),
         };
         let more = if more.is_empty() { String::new() } else { format!("; {more}") };
-        self.line(now, "wait", &format!("{since} for {}{more}", sentence(&pod)));
+        self.line(now, "wait", &format!("{since} for {}{more}", pod_message(&pod)));
     }
 
     fn finish(&mut self) -> io::Result<()> {

@@ -8,10 +8,10 @@ use jiff::Timestamp;
 
 use super::wording;
 use crate::core::eviction::event::{Event, PodEvent, PodState};
-use crate::core::eviction::outcome::{EvictResult, Fate, Outcome, PodResult, Stop};
+use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::pod::PodUid;
 use crate::render::look::{BAD, GOOD, WARNING};
-use crate::render::paint::{Line, Paint};
+use crate::render::paint::{Line, TextStyle};
 use crate::render::sink::Sink;
 use crate::render::wording::signal_name;
 use crate::render::{Reporter, text};
@@ -25,65 +25,66 @@ pub struct Summary {
     /// What last blocked each pod.
     blockers: BTreeMap<PodUid, String>,
     /// The unresponsive responder that each pod waits for, and since when.
-    unanswered: BTreeMap<PodUid, (String, Timestamp)>,
+    unresponsive: BTreeMap<PodUid, (String, Timestamp)>,
 }
 
 /// Maximum number of pods listed.
-const NAMED: usize = 20;
+const MAX_PODS: usize = 20;
 
 impl Summary {
     pub const fn new(to: Sink, colored: bool) -> Self {
-        Self { to, colored, context: None, began: None, blockers: BTreeMap::new(), unanswered: BTreeMap::new() }
+        Self { to, colored, context: None, began: None, blockers: BTreeMap::new(), unresponsive: BTreeMap::new() }
     }
 
     fn block(&self, at: Timestamp, result: &EvictResult) -> String {
         let (symbol, paint) = match result.outcome {
-            Outcome::Evicted => (GOOD, Paint::Good),
-            Outcome::PartlyEvicted => (WARNING, Paint::Attention),
-            Outcome::NotEvicted => (BAD, Paint::Bad),
+            Outcome::Evicted => (GOOD, TextStyle::Good),
+            Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
+            Outcome::NotEvicted => (BAD, TextStyle::Bad),
         };
-        let first = Line::new().with(paint, symbol).with(Paint::Plain, " ").with(Paint::Strong, words(result));
+        let first =
+            Line::new().with(paint, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, headline(result));
         let mut lines = vec![first, Line::new()];
-        lines.extend(self.context.as_deref().map(|context| field("context", text::clean(context).into_owned())));
-        lines.push(field("namespace", text::clean(&result.namespace).into_owned()));
+        lines.extend(self.context.as_deref().map(|context| field("context", text::sanitize(context).into_owned())));
+        lines.push(field("namespace", text::sanitize(&result.namespace).into_owned()));
         let took = self.began.map_or(String::new(), |began| format!(", in {}", text::age_at(began, at)));
         lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
-        for (index, pod) in result.pods.iter().take(NAMED).enumerate() {
+        for (index, pod) in result.pods.iter().take(MAX_PODS).enumerate() {
             let responder_note = self
-                .unanswered
+                .unresponsive
                 .get(&pod.uid)
                 .map(|(name, since)| format!("no response from {name} for {}", text::age_at(*since, at)));
             let blocker = self.blockers.get(&pod.uid).or(responder_note.as_ref());
             lines.push(self::pod(if index == 0 { "pods" } else { "" }, pod, blocker));
         }
-        if result.pods.len() > NAMED {
-            let more = result.pods.len() - NAMED;
+        if result.pods.len() > MAX_PODS {
+            let more = result.pods.len() - MAX_PODS;
             lines.push(field("", format!("{} {more} more: -o json lists all", text::ELLIPSIS)));
         }
         lines.extend(self.next(result));
         lines.iter().fold(String::new(), |mut out, line| {
-            let _ = writeln!(out, "{}", line.show(usize::MAX, self.colored));
+            let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
             out
         })
     }
 
     /// Tracks unresponsive responders. The entry is kept during a withdrawal, since it explains why the pod remains.
-    fn note_silence(&mut self, pod: &PodEvent) {
-        match wording::unanswered(pod) {
+    fn track_unresponsive(&mut self, pod: &PodEvent) {
+        match wording::unresponsive_responder(pod) {
             _ if matches!(pod.state, PodState::Withdrawing | PodState::Stays) => {}
             Some((name, since)) => {
-                self.unanswered.insert(pod.uid.clone(), (text::clean(name).into_owned(), since));
+                self.unresponsive.insert(pod.uid.clone(), (text::sanitize(name).into_owned(), since));
             }
             None => {
-                self.unanswered.remove(&pod.uid);
+                self.unresponsive.remove(&pod.uid);
             }
         }
     }
 
     /// Suggested commands for pods that were not evicted because a responder was unresponsive.
     fn next(&self, result: &EvictResult) -> Vec<Line> {
-        let stays = result.pods.iter().filter(|pod| matches!(pod.fate, Fate::Stays { .. }));
-        let names = stays.filter_map(|pod| self.unanswered.get(&pod.uid)).map(|(name, _)| name);
+        let stays = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
+        let names = stays.filter_map(|pod| self.unresponsive.get(&pod.uid)).map(|(name, _)| name);
         let names = names.collect::<BTreeSet<_>>();
         let respond =
             |name: &&String| format!("kubectl kapr respond -n {} --name {name} --exec COMMAND", result.namespace);
@@ -92,36 +93,39 @@ impl Summary {
             next.push("or evict without responders: --mode api".to_owned());
         }
         let label = |index| if index == 0 { "next" } else { "" };
-        next.into_iter().enumerate().map(|(index, text)| field(label(index), text::clean(&text).into_owned())).collect()
+        next.into_iter()
+            .enumerate()
+            .map(|(index, text)| field(label(index), text::sanitize(&text).into_owned()))
+            .collect()
     }
 }
 
 fn field(name: &'static str, value: String) -> Line {
-    Line::new().with(Paint::Faint, text::pad(&format!("  {name}"), 13)).with(Paint::Plain, value)
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}"), 13)).with(TextStyle::Plain, value)
 }
 
 fn pod(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
-    let state = match pod.fate {
-        Fate::Evicted | Fate::Ended { .. } => PodState::Evicted,
-        Fate::Leaving { .. } => PodState::Terminating,
-        Fate::Stays { .. } | Fate::Refused { .. } => PodState::Stays,
+    let state = match pod.outcome {
+        PodEvictionOutcome::Evicted | PodEvictionOutcome::Terminated { .. } => PodState::Evicted,
+        PodEvictionOutcome::Terminating { .. } => PodState::Terminating,
+        PodEvictionOutcome::NotEvicted { .. } | PodEvictionOutcome::Refused { .. } => PodState::Stays,
     };
-    let (symbol, paint, word) = wording::look(state);
-    let message = text::clean(&pod.fate.message()).into_owned();
-    let blocker = blocker.filter(|_| matches!(pod.fate, Fate::Stays { .. })).map(String::as_str);
+    let (symbol, paint, word) = wording::pod_style(state);
+    let message = text::sanitize(&pod.outcome.message()).into_owned();
+    let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
     let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
     let tail = tail.collect::<Vec<_>>().join("; ");
     let tail = if tail.is_empty() { tail } else { format!(": {tail}") };
     field(name, String::new())
         .with(paint, symbol)
-        .with(Paint::Plain, format!(" {}  {word}{tail}", text::clean(&pod.name)))
+        .with(TextStyle::Plain, format!(" {}  {word}{tail}", text::sanitize(&pod.name)))
 }
 
 /// The headline of the result.
-pub(super) fn words(result: &EvictResult) -> String {
+pub(super) fn headline(result: &EvictResult) -> String {
     let all = result.pods.len();
-    let terminating = result.pods.iter().filter(|pod| pod.fate.is_terminating()).count();
-    let evicted = terminating + result.pods.iter().filter(|pod| pod.fate.is_evicted()).count();
+    let terminating = result.pods.iter().filter(|pod| pod.outcome.is_terminating()).count();
+    let evicted = terminating + result.pods.iter().filter(|pod| pod.outcome.is_evicted()).count();
     let mut out = match evicted {
         _ if evicted == all => format!("{} evicted", text::plural(all, "pod")),
         0 => "no pod was evicted".to_owned(),
@@ -137,14 +141,14 @@ pub(super) fn words(result: &EvictResult) -> String {
     };
     match &result.stopped {
         _ if result.outcome == Outcome::Evicted => {}
-        Some(Stop::Interrupted { signal }) => {
+        Some(EvictStopReason::Interrupted { signal }) => {
             let _ = write!(out, ": {action} after {}", signal_name(*signal));
         }
-        Some(Stop::TimedOut) => {
+        Some(EvictStopReason::TimedOut) => {
             let _ = write!(out, ": {action} after --timeout");
         }
-        Some(Stop::Refused { message }) => {
-            let _ = write!(out, ": {}", text::clean(message));
+        Some(EvictStopReason::Refused { message }) => {
+            let _ = write!(out, ": {}", text::sanitize(message));
         }
         None => {}
     }
@@ -160,10 +164,10 @@ impl Reporter<Event> for Summary {
             }
             Event::Result(result) => {
                 let block = self.block(at, result);
-                self.to.put(&block);
+                self.to.write(&block);
             }
             Event::Pod(pod) => {
-                self.note_silence(pod);
+                self.track_unresponsive(pod);
                 match (&pod.blocked, pod.state) {
                     (Some(blocked), _) => {
                         self.blockers.insert(pod.uid.clone(), wording::blocker(blocked));

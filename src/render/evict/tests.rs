@@ -4,23 +4,23 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{Plain, Summary, Tree};
 use crate::core::eviction::event::{Blocked, BudgetView, Event, Mode, PodEvent, PodState, Started};
-use crate::core::eviction::objects::{ResponderView, Turn};
+use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::{EVICTOR, EVICTOR_PRIORITY, Responder};
-use crate::core::eviction::outcome::{EvictResult, Fate, Outcome, PodResult, Stop};
+use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::pod::PodUid;
 use crate::render::Reporter;
-use crate::render::live::Picture as _;
+use crate::render::live::LiveView as _;
 use crate::render::sink::Sink;
-use crate::render::stories::Paper;
+use crate::render::stories::SharedBuffer;
 
 fn at(seconds: i64) -> Timestamp {
     "2026-12-01T10:00:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_secs(seconds)
 }
 
-fn responder(name: &str, priority: i32, turn: Turn, message: &str) -> ResponderView {
+fn responder(name: &str, priority: i32, turn: ResponderState, message: &str) -> ResponderView {
     let mut view = ResponderView::new(Responder { name: name.into(), priority });
-    (view.turn, view.message) = (turn, message.into());
-    if turn != Turn::Inactive {
+    (view.state, view.message) = (turn, message.into());
+    if turn != ResponderState::Inactive {
         (view.started_at, view.heartbeat_at) = (Some(at(0)), Some(at(60)));
     }
     view
@@ -48,12 +48,12 @@ fn story() -> Vec<(Timestamp, Event)> {
         pods: ["db-0", "web-1", "web-2"].map(Into::into).to_vec(),
         max_unavailable: 2,
     };
-    let mut moving = responder("b.example.com/move", 1000, Turn::Active, "copied 3 of 10 shards");
+    let mut moving = responder("b.example.com/move", 1000, ResponderState::Active, "copied 3 of 10 shards");
     moving.expected_at = Some(at(600));
     let evictor = |turn| responder(EVICTOR, EVICTOR_PRIORITY, turn, "");
-    let first = responder("a.example.com/drain", 2000, Turn::Completed, "no more traffic");
-    let db = pod("db-0", PodState::Responding, 5, vec![first, moving, evictor(Turn::Inactive)]);
-    let mut web = pod("web-1", PodState::Blocked, 10, vec![evictor(Turn::Active)]);
+    let first = responder("a.example.com/drain", 2000, ResponderState::Completed, "no more traffic");
+    let db = pod("db-0", PodState::Responding, 5, vec![first, moving, evictor(ResponderState::Inactive)]);
+    let mut web = pod("web-1", PodState::Blocked, 10, vec![evictor(ResponderState::Active)]);
     web.blocked = Some(Blocked {
         attempts: 4,
         by_unhealthy_pod_policy: false,
@@ -70,15 +70,18 @@ fn story() -> Vec<(Timestamp, Event)> {
         }],
     });
     let silence = "no eviction controller responds: switching to drive mode".to_owned();
-    let pods = [("db-0", Fate::Evicted), ("web-1", Fate::Stays { message: "the eviction was withdrawn".to_owned() })];
+    let pods = [
+        ("db-0", PodEvictionOutcome::Evicted),
+        ("web-1", PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() }),
+    ];
     let result = EvictResult {
         outcome: Outcome::PartlyEvicted,
         exit_code: 130,
         namespace: "shop".to_owned(),
         mode: Mode::Drive,
-        stopped: Some(Stop::Interrupted { signal: 2 }),
+        stopped: Some(EvictStopReason::Interrupted { signal: 2 }),
         pods: pods
-            .map(|(name, fate)| PodResult { name: name.into(), uid: PodUid::new(name), node: None, fate })
+            .map(|(name, outcome)| PodResult { name: name.into(), uid: PodUid::new(name), node: None, outcome })
             .to_vec(),
     };
     vec![
@@ -119,7 +122,7 @@ fn rows_keep_their_order_when_states_change() {
 
 #[test]
 fn the_log_shows_changes_and_long_waits() {
-    let paper = Paper::default();
+    let paper = SharedBuffer::default();
     let mut plain = Plain::new(Sink::new(Box::new(paper.clone())));
     for (at, event) in story() {
         plain.tick(at);
@@ -130,7 +133,7 @@ fn the_log_shows_changes_and_long_waits() {
 
 #[test]
 fn the_summary_shows_each_pods_outcome() {
-    let paper = Paper::default();
+    let paper = SharedBuffer::default();
     let mut summary = Summary::new(Sink::new(Box::new(paper.clone())), false);
     for (at, event) in &story() {
         summary.event(*at, event);
@@ -172,21 +175,25 @@ fn an_unresponsive_responder_is_reported() {
         pods: vec!["db-0".into()],
         max_unavailable: 1,
     };
-    let mut backup = responder("acme.io/backup", 1000, Turn::Active, "");
+    let mut backup = responder("acme.io/backup", 1000, ResponderState::Active, "");
     backup.heartbeat_at = None;
-    let waits =
-        pod("db-0", PodState::Responding, 0, vec![backup, responder(EVICTOR, EVICTOR_PRIORITY, Turn::Inactive, "")]);
-    let fate = Fate::Stays { message: "the eviction was withdrawn".to_owned() };
+    let waits = pod(
+        "db-0",
+        PodState::Responding,
+        0,
+        vec![backup, responder(EVICTOR, EVICTOR_PRIORITY, ResponderState::Inactive, "")],
+    );
+    let outcome = PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() };
     let result = EvictResult {
         outcome: Outcome::NotEvicted,
         exit_code: 8,
         namespace: "shop".to_owned(),
         mode: Mode::Drive,
-        stopped: Some(Stop::TimedOut),
-        pods: vec![PodResult { name: "db-0".into(), uid: PodUid::new("db-0"), node: None, fate }],
+        stopped: Some(EvictStopReason::TimedOut),
+        pods: vec![PodResult { name: "db-0".into(), uid: PodUid::new("db-0"), node: None, outcome }],
     };
     let events = [Event::Started(started), Event::Pod(Box::new(waits)), Event::Result(Box::new(result))];
-    let (lines, last) = (Paper::default(), Paper::default());
+    let (lines, last) = (SharedBuffer::default(), SharedBuffer::default());
     let mut plain = Plain::new(Sink::new(Box::new(lines.clone())));
     let mut summary = Summary::new(Sink::new(Box::new(last.clone())), false);
     let mut tree = Tree::default();
@@ -203,15 +210,15 @@ fn an_unresponsive_responder_is_reported() {
 }
 
 #[rstest::rstest]
-#[case(Fate::Evicted, "2 pods evicted, 1 still terminating: stopped waiting after --timeout")]
-#[case(Fate::Stays { message: String::new() }, "1 of 2 pods evicted, 1 still terminating: the rest withdrawn after --timeout")]
-fn a_terminating_pod_is_reported_as_evicted(#[case] other: Fate, #[case] headline: &str) {
+#[case(PodEvictionOutcome::Evicted, "2 pods evicted, 1 still terminating: stopped waiting after --timeout")]
+#[case(PodEvictionOutcome::NotEvicted { message: String::new() }, "1 of 2 pods evicted, 1 still terminating: the rest withdrawn after --timeout")]
+fn a_terminating_pod_is_reported_as_evicted(#[case] other: PodEvictionOutcome, #[case] headline: &str) {
     let Some((_, Event::Result(mut result))) = story().pop() else { panic!("the result is the last event") };
-    result.stopped = Some(Stop::TimedOut);
-    result.pods[0].fate = Fate::Leaving { deadline: Some(at(1800)) };
-    result.pods[1].fate = other;
-    assert_eq!(super::summary::words(&result), headline);
-    let paper = Paper::default();
+    result.stopped = Some(EvictStopReason::TimedOut);
+    result.pods[0].outcome = PodEvictionOutcome::Terminating { deadline: Some(at(1800)) };
+    result.pods[1].outcome = other;
+    assert_eq!(super::summary::headline(&result), headline);
+    let paper = SharedBuffer::default();
     Summary::new(Sink::new(Box::new(paper.clone())), false).event(at(15), &Event::Result(result));
     assert!(paper.text().contains("db-0  Terminating: grace period until 2026-12-01T10:30:00Z"), "{}", paper.text());
 }

@@ -7,11 +7,11 @@ use jiff::Timestamp;
 
 use super::wording;
 use crate::core::eviction::event::{Event, PodEvent, PodState, Started};
-use crate::core::eviction::objects::{ResponderView, Turn};
+use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::pod::PodUid;
-use crate::render::live::Picture;
-use crate::render::paint::{Line, Paint};
+use crate::render::live::LiveView;
+use crate::render::paint::{Line, TextStyle};
 use crate::render::text;
 
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub struct Tree {
     started: Option<(Timestamp, Started)>,
     pods: BTreeMap<PodUid, PodEvent>,
     /// Each pod name's position in the eviction order.
-    places: BTreeMap<Box<str>, usize>,
+    positions: BTreeMap<Box<str>, usize>,
     /// Pods in eviction order.
     order: BTreeSet<(usize, PodUid)>,
     /// The message of the last mode change.
@@ -28,31 +28,31 @@ pub struct Tree {
 }
 
 /// Maximum width of a responder name.
-const RESPONDER: usize = 40;
+const MAX_RESPONDER_WIDTH: usize = 40;
 /// Width of a responder line without its name and status.
-const BESIDE: usize = 23;
+const RESPONDER_LINE_OVERHEAD: usize = 23;
 
 impl Tree {
     fn head(&self, at: Timestamp, started: &Started, now: Timestamp) -> Vec<Line> {
         let pods = text::plural(started.pods.len(), "pod");
-        let mut line = Line::new().with(Paint::Strong, format!("evict {pods}"));
-        line.add(Paint::Plain, format!("  namespace {}", text::clean(&started.namespace)));
+        let mut line = Line::new().with(TextStyle::Strong, format!("evict {pods}"));
+        line.add(TextStyle::Plain, format!("  namespace {}", text::sanitize(&started.namespace)));
         if let Some(context) = &started.context {
-            line.add(Paint::Plain, format!("  context {}", text::clean(context)));
+            line.add(TextStyle::Plain, format!("  context {}", text::sanitize(context)));
         }
-        line.add(Paint::Faint, format!("  {}", text::age_at(at, now)));
+        line.add(TextStyle::Faint, format!("  {}", text::age_at(at, now)));
         let mode = self.mode.clone().unwrap_or_else(|| wording::mode(started.mode).to_owned());
         let most = started.max_unavailable;
-        vec![line, Line::new().with(Paint::Faint, format!("{mode}; {most} at a time"))]
+        vec![line, Line::new().with(TextStyle::Faint, format!("{mode}; {most} at a time"))]
     }
 
     /// The lines for a pod and, while it is being evicted, its responders.
     fn pod(pod: &PodEvent, now: Timestamp, (name_width, columns): (usize, usize), is_last: bool) -> Vec<Line> {
-        let (symbol, paint, word) = wording::look(pod.state);
-        let name = text::pad(&text::clean(&pod.name), name_width);
+        let (symbol, paint, word) = wording::pod_style(pod.state);
+        let name = text::pad(&text::sanitize(&pod.name), name_width);
         let (branch, trunk) = if is_last { ("└─ ", "   ") } else { ("├─ ", "│  ") };
-        let mut line = Line::new().with(Paint::Faint, branch).with(paint, symbol);
-        line.add(Paint::Plain, format!(" {name}  {word:<11} {:>5}", text::age_at(pod.since, now)));
+        let mut line = Line::new().with(TextStyle::Faint, branch).with(paint, symbol);
+        line.add(TextStyle::Plain, format!(" {name}  {word:<11} {:>5}", text::age_at(pod.since, now)));
         let detail = match &pod.blocked {
             // The retry time goes first: long lines are truncated, and the summary repeats the reason.
             Some(blocked) => format!("{}: {}", wording::next_try(blocked, now), wording::short_blocker(blocked)),
@@ -60,21 +60,21 @@ impl Tree {
             None => wording::detail(pod),
         };
         if !detail.is_empty() {
-            line.add(Paint::Plain, format!("  {detail}"));
+            line.add(TextStyle::Plain, format!("  {detail}"));
         }
         let mut lines = vec![line];
         if has_responders(pod) {
-            let next = pod.responders.iter().position(|responder| responder.turn == Turn::Inactive);
-            let width = pod.responders.iter().map(|responder| text::width(&shown(responder))).max();
-            let width = width.unwrap_or(0).min(RESPONDER);
-            let available = columns.saturating_sub(width + BESIDE);
+            let next = pod.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
+            let width = pod.responders.iter().map(|responder| text::width(&display_name(responder))).max();
+            let width = width.unwrap_or(0).min(MAX_RESPONDER_WIDTH);
+            let available = columns.saturating_sub(width + RESPONDER_LINE_OVERHEAD);
             for (index, responder) in pod.responders.iter().enumerate() {
-                let (symbol, paint, word) = wording::turn(responder.turn, next == Some(index));
+                let (symbol, paint, word) = wording::responder_style(responder.state, next == Some(index));
                 let branch = if index + 1 == pod.responders.len() { "└─ " } else { "├─ " };
-                let name = text::pad(&text::fit_middle(&shown(responder), width), width);
-                let line = Line::new().with(Paint::Faint, format!("{trunk}{branch}")).with(paint, symbol);
+                let name = text::pad(&text::truncate_middle(&display_name(responder), width), width);
+                let line = Line::new().with(TextStyle::Faint, format!("{trunk}{branch}")).with(paint, symbol);
                 let report = wording::report(responder, now, available);
-                lines.push(line.with(Paint::Plain, format!(" {name}  {word:<11}  {report}")));
+                lines.push(line.with(TextStyle::Plain, format!(" {name}  {word:<11}  {report}")));
             }
         }
         lines
@@ -82,8 +82,8 @@ impl Tree {
 }
 
 /// A responder's display name. The evictor's long, constant name is shortened.
-fn shown(responder: &ResponderView) -> Cow<'_, str> {
-    if &*responder.name == EVICTOR { Cow::Borrowed("evictor") } else { text::clean(&responder.name) }
+fn display_name(responder: &ResponderView) -> Cow<'_, str> {
+    if &*responder.name == EVICTOR { Cow::Borrowed("evictor") } else { text::sanitize(&responder.name) }
 }
 
 /// Whether to list the pod's responders. The evictor alone adds nothing to the pod's line.
@@ -97,7 +97,7 @@ fn height(pod: &PodEvent) -> usize {
 }
 
 /// Indexes of the highest-ranked pods that fit. They keep their original order so that rows do not jump.
-fn what_fits(pods: &[&PodEvent], available: usize) -> BTreeSet<usize> {
+fn visible_pods(pods: &[&PodEvent], available: usize) -> BTreeSet<usize> {
     let mut by_rank = (0..pods.len()).collect::<Vec<_>>();
     by_rank.sort_by_key(|index| rank(pods[*index].state));
     let mut used = 0;
@@ -119,22 +119,22 @@ const fn rank(state: PodState) -> u8 {
     }
 }
 
-impl Picture for Tree {
+impl LiveView for Tree {
     type Event = Event;
 
     fn apply(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => {
-                self.places = started.pods.iter().cloned().zip(0..).collect();
+                self.positions = started.pods.iter().cloned().zip(0..).collect();
                 self.started = Some((at, started.clone()));
             }
             Event::Pod(pod) => {
-                let place = self.places.get(&pod.name).copied().unwrap_or(usize::MAX);
+                let place = self.positions.get(&pod.name).copied().unwrap_or(usize::MAX);
                 self.order.insert((place, pod.uid.clone()));
                 self.pods.insert(pod.uid.clone(), pod.as_ref().clone());
             }
-            Event::Mode { message, .. } => self.mode = Some(text::clean(message).into_owned()),
-            Event::Notice { message, .. } => self.notice = Some(text::clean(message).into_owned()),
+            Event::Mode { message, .. } => self.mode = Some(text::sanitize(message).into_owned()),
+            Event::Notice { message, .. } => self.notice = Some(text::sanitize(message).into_owned()),
             Event::Result(_) => {}
         }
     }
@@ -144,13 +144,13 @@ impl Picture for Tree {
         let mut lines = self.head(*at, started, now);
         let mut foot = Vec::new();
         if let Some(notice) = &self.notice {
-            foot.push(Line::new().with(Paint::Attention, "⚠").with(Paint::Plain, format!(" {notice}")));
+            foot.push(Line::new().with(TextStyle::Attention, "⚠").with(TextStyle::Plain, format!(" {notice}")));
         }
-        foot.push(Line::new().with(Paint::Faint, "Ctrl-C withdraws the eviction"));
+        foot.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
         let pods = self.order.iter().filter_map(|(_, uid)| self.pods.get(uid)).collect::<Vec<_>>();
-        let name_width = pods.iter().map(|pod| text::width(&text::clean(&pod.name))).max().unwrap_or(0);
+        let name_width = pods.iter().map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
         let available = height.saturating_sub(lines.len() + foot.len() + 1);
-        let shown = what_fits(&pods, available);
+        let shown = visible_pods(&pods, available);
         for index in &shown {
             lines.extend(Self::pod(
                 pods[*index],
@@ -163,13 +163,15 @@ impl Picture for Tree {
         let hidden = hidden.collect::<Vec<_>>();
         if !hidden.is_empty() {
             lines.push(
-                Line::new()
-                    .with(Paint::Faint, format!("└─ and {}: {}", text::plural(hidden.len(), "pod"), counts(&hidden))),
+                Line::new().with(
+                    TextStyle::Faint,
+                    format!("└─ and {}: {}", text::plural(hidden.len(), "pod"), counts(&hidden)),
+                ),
             );
         }
         lines.extend(foot);
         lines.truncate(height);
-        lines.iter().map(|line| line.show(width, colored)).collect()
+        lines.iter().map(|line| line.render(width, colored)).collect()
     }
 
     fn ends_with(event: &Event) -> bool {
@@ -183,6 +185,6 @@ fn counts(states: &[PodState]) -> String {
     for state in states {
         *counts.entry(*state).or_default() += 1;
     }
-    let words = counts.iter().map(|(state, count)| format!("{count} {}", wording::look(*state).2));
+    let words = counts.iter().map(|(state, count)| format!("{count} {}", wording::pod_style(*state).2));
     words.collect::<Vec<_>>().join(", ")
 }

@@ -4,39 +4,39 @@ use std::fmt::Write as _;
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::core::eviction::controller::LONGEST_SILENCE;
+use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
 use crate::core::eviction::event::{Blocked, BudgetView, Mode, PodEvent, PodState};
-use crate::core::eviction::objects::{ResponderView, Turn};
+use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::time::{after, elapsed};
-use crate::render::look::{BAD, CLOCK, GOOD, MOVING};
-use crate::render::paint::Paint;
+use crate::render::look::{BAD, CLOCK, GOOD, IN_FLIGHT};
+use crate::render::paint::TextStyle;
 use crate::render::text;
 
 /// Symbol, color and label of a pod state.
-pub(super) const fn look(state: PodState) -> (&'static str, Paint, &'static str) {
+pub(super) const fn pod_style(state: PodState) -> (&'static str, TextStyle, &'static str) {
     match state {
-        PodState::Queued => ("·", Paint::Faint, "Queued"),
-        PodState::Requested => (MOVING, Paint::Moving, "Requested"),
-        PodState::Responding => (MOVING, Paint::Moving, "Responding"),
-        PodState::Evicting => (MOVING, Paint::Moving, "Evicting"),
-        PodState::Blocked => (CLOCK, Paint::Attention, "Blocked"),
-        PodState::Terminating => (MOVING, Paint::Moving, "Terminating"),
-        PodState::Withdrawing => (MOVING, Paint::Attention, "Withdrawing"),
-        PodState::Evicted => (GOOD, Paint::Good, "Evicted"),
-        PodState::Stays => (BAD, Paint::Bad, "Stays"),
+        PodState::Queued => ("·", TextStyle::Faint, "Queued"),
+        PodState::Requested => (IN_FLIGHT, TextStyle::InFlight, "Requested"),
+        PodState::Responding => (IN_FLIGHT, TextStyle::InFlight, "Responding"),
+        PodState::Evicting => (IN_FLIGHT, TextStyle::InFlight, "Evicting"),
+        PodState::Blocked => (CLOCK, TextStyle::Attention, "Blocked"),
+        PodState::Terminating => (IN_FLIGHT, TextStyle::InFlight, "Terminating"),
+        PodState::Withdrawing => (IN_FLIGHT, TextStyle::Attention, "Withdrawing"),
+        PodState::Evicted => (GOOD, TextStyle::Good, "Evicted"),
+        PodState::Stays => (BAD, TextStyle::Bad, "Stays"),
     }
 }
 
 /// Symbol, color and label of a responder state. The first inactive responder is labeled `Next`.
-pub(super) const fn turn(turn: Turn, is_next: bool) -> (&'static str, Paint, &'static str) {
+pub(super) const fn responder_style(turn: ResponderState, is_next: bool) -> (&'static str, TextStyle, &'static str) {
     match turn {
-        Turn::Inactive if is_next => ("·", Paint::Plain, "Next"),
-        Turn::Inactive => ("·", Paint::Faint, "Inactive"),
-        Turn::Active => (MOVING, Paint::Moving, "Active"),
-        Turn::Interrupted => (BAD, Paint::Bad, "Interrupted"),
-        Turn::Canceled => (BAD, Paint::Attention, "Canceled"),
-        Turn::Completed => (GOOD, Paint::Good, "Completed"),
+        ResponderState::Inactive if is_next => ("·", TextStyle::Plain, "Next"),
+        ResponderState::Inactive => ("·", TextStyle::Faint, "Inactive"),
+        ResponderState::Active => (IN_FLIGHT, TextStyle::InFlight, "Active"),
+        ResponderState::Interrupted => (BAD, TextStyle::Bad, "Interrupted"),
+        ResponderState::Canceled => (BAD, TextStyle::Attention, "Canceled"),
+        ResponderState::Completed => (GOOD, TextStyle::Good, "Completed"),
     }
 }
 
@@ -53,13 +53,13 @@ pub(super) fn detail(pod: &PodEvent) -> String {
     if let Some(blocked) = &pod.blocked {
         return blocker(blocked);
     }
-    let active = pod.responders.iter().find(|responder| responder.turn == Turn::Active);
+    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active);
     match (pod.state, active) {
-        (PodState::Responding, Some(active)) if active.message.is_empty() => text::clean(&active.name).into_owned(),
+        (PodState::Responding, Some(active)) if active.message.is_empty() => text::sanitize(&active.name).into_owned(),
         (PodState::Responding, Some(active)) => {
-            format!("{}: {}", text::clean(&active.name), text::clean(&active.message))
+            format!("{}: {}", text::sanitize(&active.name), text::sanitize(&active.message))
         }
-        _ => text::clean(&pod.message).into_owned(),
+        _ => text::sanitize(&pod.message).into_owned(),
     }
 }
 
@@ -68,9 +68,9 @@ pub(super) fn blocker(blocked: &Blocked) -> String {
     let advice = if blocked.by_unhealthy_pod_policy { UNHEALTHY_ADVICE } else { "" };
     let reason = explain(blocked, |budget| {
         let pods = if budget.needed == 1 { "pod" } else { "pods" };
-        let name = text::clean(&budget.name);
-        if !budget.trouble.is_empty() {
-            return format!("PodDisruptionBudget {name}: {}", text::clean(&budget.trouble));
+        let name = text::sanitize(&budget.name);
+        if !budget.sync_error.is_empty() {
+            return format!("PodDisruptionBudget {name}: {}", text::sanitize(&budget.sync_error));
         }
         format!("PodDisruptionBudget {name} needs {} healthy {pods} and has {}", budget.needed, budget.healthy)
     });
@@ -82,22 +82,22 @@ const UNHEALTHY_ADVICE: &str = "; to evict pods that are not ready, set its unhe
 /// The short form of [`blocker`]: `PDB web needs 3 healthy, has 3`.
 pub(super) fn short_blocker(blocked: &Blocked) -> String {
     explain(blocked, |budget| {
-        if !budget.trouble.is_empty() {
-            return format!("PDB {}: {}", text::clean(&budget.name), text::clean(&budget.trouble));
+        if !budget.sync_error.is_empty() {
+            return format!("PDB {}: {}", text::sanitize(&budget.name), text::sanitize(&budget.sync_error));
         }
         let policy = if blocked.by_unhealthy_pod_policy { " (see unhealthyPodEvictionPolicy)" } else { "" };
-        format!("PDB {} needs {} healthy, has {}{policy}", text::clean(&budget.name), budget.needed, budget.healthy)
+        format!("PDB {} needs {} healthy, has {}{policy}", text::sanitize(&budget.name), budget.needed, budget.healthy)
     })
 }
 
 fn explain(blocked: &Blocked, words: impl Fn(&BudgetView) -> String) -> String {
     // Multiple PDBs block a pod however many pods are healthy.
     if let [_, _, ..] = &*blocked.budgets {
-        let names = blocked.budgets.iter().map(|budget| text::clean(&budget.name)).collect::<Vec<_>>().join(", ");
+        let names = blocked.budgets.iter().map(|budget| text::sanitize(&budget.name)).collect::<Vec<_>>().join(", ");
         return format!("cannot evict a pod with more than one PodDisruptionBudget: {names}");
     }
     let tight = blocked.budgets.iter().filter(|budget| budget.allowed <= 0).map(words).collect::<Vec<_>>();
-    if tight.is_empty() { text::clean(&blocked.message).into_owned() } else { tight.join("; ") }
+    if tight.is_empty() { text::sanitize(&blocked.message).into_owned() } else { tight.join("; ") }
 }
 
 /// `next try in 12s, blocked for 1m15s`.
@@ -117,36 +117,36 @@ pub(super) fn next_try(blocked: &Blocked, now: Timestamp) -> String {
 }
 
 /// A running responder sends a heartbeat at once. After this long without one, it is probably not running.
-const PATIENCE: SignedDuration = SignedDuration::from_secs(30);
+const UNRESPONSIVE_AFTER: SignedDuration = SignedDuration::from_secs(30);
 
 /// The active responder's name and start time, if it has never reported.
-pub(super) fn unanswered(pod: &PodEvent) -> Option<(&str, Timestamp)> {
-    let active = pod.responders.iter().find(|responder| responder.turn == Turn::Active)?;
-    asked_in_vain(active).map(|since| (&*active.name, since))
+pub(super) fn unresponsive_responder(pod: &PodEvent) -> Option<(&str, Timestamp)> {
+    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active)?;
+    unresponsive_since(active).map(|since| (&*active.name, since))
 }
 
 /// The start time of a responder that has never reported. The evictor is excluded because users cannot run it.
-fn asked_in_vain(active: &ResponderView) -> Option<Timestamp> {
+fn unresponsive_since(active: &ResponderView) -> Option<Timestamp> {
     let is_silent = active.heartbeat_at.is_none() && active.message.is_empty() && &*active.name != EVICTOR;
-    active.started_at.filter(|_| is_silent && active.turn == Turn::Active)
+    active.started_at.filter(|_| is_silent && active.state == ResponderState::Active)
 }
 
 /// A responder's message, expected completion and last heartbeat. The heartbeat is dropped if it exceeds `max_width`
 /// columns.
 pub(super) fn report(responder: &ResponderView, now: Timestamp, max_width: usize) -> String {
-    let mut progress = text::clean(&responder.message).into_owned();
-    if responder.turn != Turn::Active {
+    let mut progress = text::sanitize(&responder.message).into_owned();
+    if responder.state != ResponderState::Active {
         return progress;
     }
     if let Some(end) = responder.expected_at.filter(|end| *end > now) {
         let gap = if progress.is_empty() { "" } else { ", " };
         let _ = write!(progress, "{gap}done in {}", text::age(end.duration_since(now)));
     }
-    let Some(last) = responder.last_sign() else { return progress };
-    let sign = match asked_in_vain(responder).map(|since| now.duration_since(since)) {
-        Some(silence) if silence >= PATIENCE => {
+    let Some(last) = responder.last_heartbeat() else { return progress };
+    let sign = match unresponsive_since(responder).map(|since| now.duration_since(since)) {
+        Some(silence) if silence >= UNRESPONSIVE_AFTER => {
             progress = format!("no response for {}", text::age(silence));
-            format!("times out in {}", text::age(after(last, LONGEST_SILENCE).duration_since(now)))
+            format!("times out in {}", text::age(after(last, HEARTBEAT_DEADLINE).duration_since(now)))
         }
         Some(_) => format!("started {} ago", text::age_at(last, now)),
         None => format!("heartbeat {} ago", text::age_at(last, now)),

@@ -3,15 +3,15 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::{has_contexts, name};
-use crate::core::fleet::{Begun, Event, Outcome};
+use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::rollout::event::Event as RunEvent;
-use crate::render::live::Picture;
-use crate::render::paint::{Line, Paint};
+use crate::render::live::LiveView;
+use crate::render::paint::{Line, TextStyle};
 use crate::render::{look, text, wording};
 
 #[derive(Debug, Default)]
 pub struct Board {
-    begun: Option<(Timestamp, Begun)>,
+    begun: Option<(Timestamp, FleetStarted)>,
     rows: Vec<Row>,
     /// The latest fleet-wide notice.
     notice: Option<String>,
@@ -25,16 +25,16 @@ struct Row {
     step: usize,
     steps: usize,
     /// Pods selected by the steps so far.
-    taken: usize,
+    selected: usize,
     pods: usize,
-    says: String,
-    is_undoing: bool,
-    ended: Option<(Timestamp, Outcome)>,
+    status: String,
+    is_rolling_back: bool,
+    ended: Option<(Timestamp, WorkloadOutcome)>,
 }
 
 /// Width of the progress bar.
-const BAR: usize = 20;
-const NAME: usize = 48;
+const BAR_WIDTH: usize = 20;
+const MAX_NAME_WIDTH: usize = 48;
 
 impl Row {
     fn apply(&mut self, at: Timestamp, event: &RunEvent) {
@@ -44,27 +44,27 @@ impl Row {
                 (self.steps, self.pods) = (started.steps.len(), started.eligible);
             }
             RunEvent::StepStarted { step, wanted, eligible, .. } => {
-                (self.step, self.taken, self.pods) = (step + 1, *wanted, *eligible);
-                self.says.clear();
+                (self.step, self.selected, self.pods) = (step + 1, *wanted, *eligible);
+                self.status.clear();
             }
-            RunEvent::StepAtTarget { .. } => "pausing".clone_into(&mut self.says),
-            RunEvent::AnalysisStarted { .. } => "analyzing".clone_into(&mut self.says),
+            RunEvent::StepAtTarget { .. } => "pausing".clone_into(&mut self.status),
+            RunEvent::AnalysisStarted { .. } => "analyzing".clone_into(&mut self.status),
             RunEvent::RollbackStarted { cause, .. } => {
-                (self.is_undoing, self.says) = (true, text::clean(&cause.to_string()).into_owned());
+                (self.is_rolling_back, self.status) = (true, text::sanitize(&cause.to_string()).into_owned());
             }
-            RunEvent::Waiting { on: Some(on) } if !self.is_undoing => {
-                self.says = format!("waiting {}", wording::waiting_for(on));
+            RunEvent::Waiting { on: Some(on) } if !self.is_rolling_back => {
+                self.status = format!("waiting {}", wording::waiting_for(on));
             }
             RunEvent::Waiting { .. }
             | RunEvent::Pod(_)
-            | RunEvent::Looked { .. }
+            | RunEvent::Measured { .. }
             | RunEvent::StepPassed { .. }
             | RunEvent::Notice { .. }
             | RunEvent::Result(_) => {}
         }
     }
 
-    const fn is_at_work(&self) -> bool {
+    const fn is_running(&self) -> bool {
         self.since.is_some() && self.ended.is_none()
     }
 
@@ -75,30 +75,31 @@ impl Row {
 
 impl Board {
     /// `██████░░░░ 120 of 200 workloads · 10 running · 3 not done · about 12m left`.
-    fn bar(&self, begun: &Begun) -> Line {
+    fn bar(&self, begun: &FleetStarted) -> Line {
         let (all, over) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
-        let full = (BAR * over).checked_div(all).unwrap_or(BAR);
-        let mut line = Line::new().with(Paint::Good, "█".repeat(full)).with(Paint::Faint, "░".repeat(BAR - full));
-        line.add(Paint::Strong, format!(" {over} of {}", text::plural(all, "workload")));
-        let at_work = self.rows.iter().filter(|row| row.is_at_work()).count();
-        line.add(Paint::Plain, format!(" · {at_work} running"));
-        let bad = self.bad().count();
+        let full = (BAR_WIDTH * over).checked_div(all).unwrap_or(BAR_WIDTH);
+        let mut line =
+            Line::new().with(TextStyle::Good, "█".repeat(full)).with(TextStyle::Faint, "░".repeat(BAR_WIDTH - full));
+        line.add(TextStyle::Strong, format!(" {over} of {}", text::plural(all, "workload")));
+        let at_work = self.rows.iter().filter(|row| row.is_running()).count();
+        line.add(TextStyle::Plain, format!(" · {at_work} running"));
+        let bad = self.unsuccessful().count();
         if bad > 0 {
-            line.add(Paint::Plain, " · ");
-            line.add(Paint::Bad, format!("{bad} not done"));
+            line.add(TextStyle::Plain, " · ");
+            line.add(TextStyle::Bad, format!("{bad} not done"));
         }
         if let Some(left) = self.time_left(begun) {
-            line.add(Paint::Plain, format!(" · about {} left", text::age(left)));
+            line.add(TextStyle::Plain, format!(" · about {} left", text::age(left)));
         }
         line
     }
 
     /// Estimates the remaining time from the mean duration of finished workloads.
-    fn time_left(&self, begun: &Begun) -> Option<SignedDuration> {
+    fn time_left(&self, begun: &FleetStarted) -> Option<SignedDuration> {
         let took = self.rows.iter().filter_map(Row::took).map(|took| took.as_secs()).collect::<Vec<_>>();
         let mean = took.iter().sum::<i64>() / i64::try_from(took.len()).ok().filter(|count| *count > 0)?;
         let waiting = self.rows.iter().filter(|row| row.since.is_none() && row.ended.is_none()).count();
-        let at_work = self.rows.iter().filter(|row| row.is_at_work()).count();
+        let at_work = self.rows.iter().filter(|row| row.is_running()).count();
         // Assume that running workloads are half done.
         let halves = i64::try_from(2 * waiting + at_work).ok()?;
         let turns = i64::try_from(2 * begun.parallel.min(self.rows.len())).ok()?;
@@ -106,75 +107,78 @@ impl Board {
     }
 
     /// Workloads that ended with a non-zero exit code.
-    fn bad(&self) -> impl DoubleEndedIterator<Item = (usize, &Outcome)> {
+    fn unsuccessful(&self) -> impl DoubleEndedIterator<Item = (usize, &WorkloadOutcome)> {
         self.rows.iter().enumerate().filter_map(|(index, row)| {
             let (_, outcome) = row.ended.as_ref()?;
             (outcome.exit_code != 0).then_some((index, outcome))
         })
     }
 
-    fn at_work(&self, begun: &Begun, index: usize, width: usize, now: Timestamp) -> Line {
+    fn running_line(&self, begun: &FleetStarted, index: usize, width: usize, now: Timestamp) -> Line {
         let row = &self.rows[index];
-        let (symbol, paint) = if row.is_undoing { (look::BAD, Paint::Bad) } else { (look::MOVING, Paint::Moving) };
+        let (symbol, paint) =
+            if row.is_rolling_back { (look::BAD, TextStyle::Bad) } else { (look::IN_FLIGHT, TextStyle::InFlight) };
         let age = row.since.map_or(String::new(), |since| text::age_at(since, now));
-        let name = text::fit_middle(&name(&begun.members[index], has_contexts(&begun.members)), width).into_owned();
+        let name =
+            text::truncate_middle(&name(&begun.members[index], has_contexts(&begun.members)), width).into_owned();
         let step = format!("step {}/{}", row.step, row.steps);
-        let (taken, pods) = (row.taken, row.pods);
-        let words = format!(" {}  {age:>5}  {step:<8}  {taken}/{pods} pods  {}", text::pad(&name, width), row.says);
-        Line::new().with(paint, symbol).with(Paint::Plain, words)
+        let (taken, pods) = (row.selected, row.pods);
+        let words = format!(" {}  {age:>5}  {step:<8}  {taken}/{pods} pods  {}", text::pad(&name, width), row.status);
+        Line::new().with(paint, symbol).with(TextStyle::Plain, words)
     }
 }
 
-impl Picture for Board {
-    type Event = Event;
+impl LiveView for Board {
+    type Event = FleetEvent;
 
-    fn apply(&mut self, at: Timestamp, event: &Event) {
+    fn apply(&mut self, at: Timestamp, event: &FleetEvent) {
         match event {
-            Event::Begun(begun) => {
+            FleetEvent::Started(begun) => {
                 self.rows = vec![Row::default(); begun.members.len()];
                 self.begun = Some((at, begun.clone()));
             }
-            Event::Of { member, event } => self.rows[*member].apply(at, event),
-            Event::Ended { member, outcome } => self.rows[*member].ended = Some((at, outcome.clone())),
-            Event::Spent => self.notice = Some("--max-failed exceeded: not starting more workloads".to_owned()),
-            Event::Notice(message) => self.notice = Some(text::clean(message).into_owned()),
-            Event::Total(_) => {}
+            FleetEvent::Run { member, event } => self.rows[*member].apply(at, event),
+            FleetEvent::Ended { member, outcome } => self.rows[*member].ended = Some((at, outcome.clone())),
+            FleetEvent::BudgetExceeded => {
+                self.notice = Some("--max-failed exceeded: not starting more workloads".to_owned())
+            }
+            FleetEvent::Notice(message) => self.notice = Some(text::sanitize(message).into_owned()),
+            FleetEvent::Total(_) => {}
         }
     }
 
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
         let Some((_, begun)) = &self.begun else { return Vec::new() };
         let mut lines = vec![self.bar(begun)];
-        lines.extend(
-            self.notice.iter().map(|notice| {
-                Line::new().with(Paint::Attention, look::WARNING).with(Paint::Plain, format!(" {notice}"))
-            }),
-        );
-        let foot = Line::new().with(Paint::Faint, "Ctrl-C stops safely; rerun the command to resume");
+        lines.extend(self.notice.iter().map(|notice| {
+            Line::new().with(TextStyle::Attention, look::WARNING).with(TextStyle::Plain, format!(" {notice}"))
+        }));
+        let foot = Line::new().with(TextStyle::Faint, "Ctrl-C stops safely; rerun the command to resume");
         let free_lines = height.saturating_sub(lines.len() + 1);
-        let at_work = (0..self.rows.len()).filter(|index| self.rows[*index].is_at_work()).collect::<Vec<_>>();
-        let bad = self.bad().collect::<Vec<_>>();
+        let at_work = (0..self.rows.len()).filter(|index| self.rows[*index].is_running()).collect::<Vec<_>>();
+        let bad = self.unsuccessful().collect::<Vec<_>>();
         // Keep failures visible, newest last; running workloads get the remaining lines.
         let for_bad = bad.len().min((free_lines / 3).max(free_lines.saturating_sub(at_work.len())));
         let has_contexts = has_contexts(&begun.members);
         let names = at_work.iter().chain(bad.iter().map(|(index, _)| index));
         let column = names.map(|index| text::width(&name(&begun.members[*index], has_contexts))).max().unwrap_or(0);
-        let column = column.min(NAME).min(width / 2);
-        let shown = at_work.iter().take(free_lines - for_bad).map(|index| self.at_work(begun, *index, column, now));
+        let column = column.min(MAX_NAME_WIDTH).min(width / 2);
+        let shown =
+            at_work.iter().take(free_lines - for_bad).map(|index| self.running_line(begun, *index, column, now));
         lines.extend(shown);
         lines.extend(bad.iter().skip(bad.len() - for_bad).map(|(index, outcome)| {
             let name = name(&begun.members[*index], has_contexts);
             let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
-            let words = text::clean(&format!("{}{reason}", outcome.outcome)).into_owned();
-            let name = text::pad(&text::fit_middle(&name, column), column);
-            Line::new().with(Paint::Bad, look::BAD).with(Paint::Plain, format!(" {name}  {words}"))
+            let words = text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned();
+            let name = text::pad(&text::truncate_middle(&name, column), column);
+            Line::new().with(TextStyle::Bad, look::BAD).with(TextStyle::Plain, format!(" {name}  {words}"))
         }));
         lines.push(foot);
         lines.truncate(height);
-        lines.iter().map(|line| line.show(width, colored)).collect()
+        lines.iter().map(|line| line.render(width, colored)).collect()
     }
 
-    fn ends_with(event: &Event) -> bool {
-        matches!(event, Event::Total(_))
+    fn ends_with(event: &FleetEvent) -> bool {
+        matches!(event, FleetEvent::Total(_))
     }
 }

@@ -5,13 +5,13 @@ use std::io;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::core::fleet::{Event, Member};
+use crate::core::fleet::{FleetEvent, FleetMember};
 use crate::render::sink::Sink;
 use crate::render::{Reporter, text};
 
 pub struct Json {
     to: Sink,
-    members: Vec<Member>,
+    members: Vec<FleetMember>,
 }
 
 impl Json {
@@ -19,22 +19,24 @@ impl Json {
         Self { to, members: Vec::new() }
     }
 
-    fn value(&mut self, event: &Event) -> Value {
+    fn value(&mut self, event: &FleetEvent) -> Value {
         match event {
-            Event::Begun(begun) => {
+            FleetEvent::Started(begun) => {
                 self.members.clone_from(&begun.members);
                 let max_failed = begun.max_failed.to_string();
                 json!({"kind": "Fleet", "workloads": begun.members, "parallel": begun.parallel, "maxFailed": max_failed})
             }
-            Event::Of { member, event } => self.about(*member, serde_json::to_value(event).unwrap_or_default()),
-            Event::Ended { member, outcome } => {
+            FleetEvent::Run { member, event } => {
+                self.with_workload(*member, serde_json::to_value(event).unwrap_or_default())
+            }
+            FleetEvent::Ended { member, outcome } => {
                 let mut line = serde_json::to_value(outcome).unwrap_or_default();
                 line["kind"] = "WorkloadEnded".into();
-                self.about(*member, line)
+                self.with_workload(*member, line)
             }
-            Event::Spent => json!({"kind": "BudgetSpent"}),
-            Event::Notice(message) => json!({"kind": "Notice", "level": "info", "message": message}),
-            Event::Total(total) => {
+            FleetEvent::BudgetExceeded => json!({"kind": "BudgetSpent"}),
+            FleetEvent::Notice(message) => json!({"kind": "Notice", "level": "info", "message": message}),
+            FleetEvent::Total(total) => {
                 let mut line = serde_json::to_value(total).unwrap_or_default();
                 line["kind"] = "FleetResult".into();
                 line
@@ -42,7 +44,7 @@ impl Json {
         }
     }
 
-    fn about(&self, member: usize, mut line: Value) -> Value {
+    fn with_workload(&self, member: usize, mut line: Value) -> Value {
         let member = &self.members[member];
         line["workload"] = json!(member.workload);
         line["context"] = json!(member.context);
@@ -50,11 +52,11 @@ impl Json {
     }
 }
 
-impl Reporter<Event> for Json {
-    fn event(&mut self, at: Timestamp, event: &Event) {
+impl Reporter<FleetEvent> for Json {
+    fn event(&mut self, at: Timestamp, event: &FleetEvent) {
         let mut line = self.value(event);
         line["at"] = json!(at);
-        self.to.put(&format!("{}\n", text::json(&line.to_string())));
+        self.to.write(&format!("{}\n", text::sanitize_json(&line.to_string())));
     }
 
     fn finish(&mut self) -> io::Result<()> {

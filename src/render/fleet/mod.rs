@@ -15,52 +15,52 @@ use self::summary::Summary;
 use super::live::Live;
 use super::mode::{Mode, OutputFlag, Progress};
 use super::sink::Sink;
-use super::{Both, Reporter, Streams, text};
-use crate::core::fleet::{Asks, Event, Member};
-use crate::core::resources::Key;
+use super::{Reporter, Streams, TeeReporter, text};
+use crate::core::fleet::{FleetEvent, FleetMember, RequestsDelta};
+use crate::core::resources::ResourceKey;
 
 /// The reporter for an output mode.
-pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
+pub fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
     let columns = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
     let stdout = Sink::new(streams.stdout);
-    let output: Box<dyn Reporter<Event>> = match mode.output {
+    let output: Box<dyn Reporter<FleetEvent>> = match mode.output {
         OutputFlag::Text => Box::new(Summary::new(stdout, columns, mode.color_stdout)),
         OutputFlag::Json => Box::new(Json::new(stdout)),
     };
     let stderr = Sink::new(streams.stderr);
-    let progress: Box<dyn Reporter<Event>> = match mode.progress {
+    let progress: Box<dyn Reporter<FleetEvent>> = match mode.progress {
         Progress::Live => Box::new(Live::of(Board::default(), stderr, streams.size, mode.color_stderr)),
         Progress::Plain => Box::new(Plain::new(stderr)),
         Progress::Json => Box::new(Json::new(stderr)),
         Progress::Quiet => return output,
     };
-    Box::new(Both(progress, output))
+    Box::new(TeeReporter(progress, output))
 }
 
 /// `deployment/web in shop`, with the context where there are several.
-fn name(member: &Member, with_context: bool) -> String {
+fn name(member: &FleetMember, with_context: bool) -> String {
     let context = member.context.as_deref().filter(|_| with_context);
     let context = context.map_or(String::new(), |context| format!(" of {context}"));
-    text::clean(&format!("{} in {}{context}", member.workload, member.workload.namespace)).into_owned()
+    text::sanitize(&format!("{} in {}{context}", member.workload, member.workload.namespace)).into_owned()
 }
 
 /// Whether the workloads are in more than one context.
-fn has_contexts(members: &[Member]) -> bool {
+fn has_contexts(members: &[FleetMember]) -> bool {
     members.iter().any(|member| member.context != members[0].context)
 }
 
 /// `+1500m` and `-3Gi`; a dash where nothing changes.
-fn asks(asks: Asks) -> [String; 2] {
-    let show = |key: Key, value: i64| match value {
+fn delta_cells(asks: RequestsDelta) -> [String; 2] {
+    let show = |key: ResourceKey, value: i64| match value {
         0 => "-".to_owned(),
-        _ => format!("{}{}", if value < 0 { '-' } else { '+' }, key.show(value.unsigned_abs())),
+        _ => format!("{}{}", if value < 0 { '-' } else { '+' }, key.display(value.unsigned_abs())),
     };
-    [show(Key::RequestsCpu, asks.millicores), show(Key::RequestsMemory, asks.bytes)]
+    [show(ResourceKey::RequestsCpu, asks.millicores), show(ResourceKey::RequestsMemory, asks.bytes)]
 }
 
 /// `, requests +1500m CPU, -3Gi memory`, or nothing.
-pub fn more_or_less(sum: Asks) -> String {
-    let [cpu, memory] = asks(sum);
+pub fn requests_delta_text(sum: RequestsDelta) -> String {
+    let [cpu, memory] = delta_cells(sum);
     let changed = [(cpu, "CPU"), (memory, "memory")].into_iter().filter(|(amount, _)| amount != "-");
     let changed = changed.map(|(amount, of)| format!("{amount} {of}")).collect::<Vec<_>>();
     if changed.is_empty() { String::new() } else { format!(", requests {}", changed.join(", ")) }

@@ -6,7 +6,7 @@ use std::io;
 use jiff::Timestamp;
 
 use super::{has_contexts, name};
-use crate::core::fleet::{Event, Member};
+use crate::core::fleet::{FleetEvent, FleetMember};
 use crate::core::rollout::event::{Event as RunEvent, Level};
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::render::sink::Sink;
@@ -15,7 +15,7 @@ use crate::render::{Reporter, text, wording};
 
 pub struct Plain {
     to: Sink,
-    members: Vec<Member>,
+    members: Vec<FleetMember>,
     /// The number of steps in each workload's run.
     steps: Vec<usize>,
     /// The members that are waiting for their API server.
@@ -29,14 +29,14 @@ impl Plain {
 
     /// Logs waits for a lease, and an API server outage once per cluster.
     fn of_wait(&mut self, member: usize, wait: Option<&WaitingOn>) -> Option<(&'static str, String)> {
-        let is_logged = if let Some(WaitingOn { reason: WaitReason::Cluster { .. }, .. }) = wait {
+        let is_logged = if let Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. }) = wait {
             let is_first =
                 self.disconnected.iter().all(|other| self.members[*other].context != self.members[member].context);
             self.disconnected.insert(member);
             is_first
         } else {
             self.disconnected.remove(&member);
-            matches!(wait?.reason, WaitReason::Holder { .. })
+            matches!(wait?.reason, WaitReason::Lease { .. })
         };
         wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", wording::waiting_for(wait))))
     }
@@ -49,47 +49,53 @@ impl Plain {
                 let taken_up = if started.resumed { ", resumed" } else { "" };
                 let changes = self.members[member].changes.join("; ");
                 let pods = text::plural(started.eligible, "pod");
-                Some(("begin", format!("run {}, {pods}, {}{taken_up}", started.run, text::clean(&changes))))
+                Some(("begin", format!("run {}, {pods}, {}{taken_up}", started.run, text::sanitize(&changes))))
             }
             RunEvent::StepPassed { step, share, pods } => {
                 let pods = text::plural(*pods, "pod");
                 Some(("step", format!("{}/{} ({share}) passed with {pods}", step + 1, self.steps[member])))
             }
-            RunEvent::RollbackStarted { cause, .. } => Some(("rollback", text::clean(&cause.to_string()).into_owned())),
-            RunEvent::Notice { level: Level::Warning, message } => Some(("warning", text::clean(message).into_owned())),
+            RunEvent::RollbackStarted { cause, .. } => {
+                Some(("rollback", text::sanitize(&cause.to_string()).into_owned()))
+            }
+            RunEvent::Notice { level: Level::Warning, message } => {
+                Some(("warning", text::sanitize(message).into_owned()))
+            }
             RunEvent::Notice { .. }
             | RunEvent::StepStarted { .. }
             | RunEvent::Pod(_)
             | RunEvent::StepAtTarget { .. }
             | RunEvent::AnalysisStarted { .. }
-            | RunEvent::Looked { .. } => None,
+            | RunEvent::Measured { .. } => None,
             RunEvent::Waiting { on } => self.of_wait(member, on.as_ref()),
             RunEvent::Result(_) => self.of_wait(member, None),
         }
     }
 }
 
-impl Reporter<Event> for Plain {
-    fn event(&mut self, at: Timestamp, event: &Event) {
-        let (member, told) = match event {
-            Event::Begun(begun) => {
+impl Reporter<FleetEvent> for Plain {
+    fn event(&mut self, at: Timestamp, event: &FleetEvent) {
+        let (member, reported) = match event {
+            FleetEvent::Started(begun) => {
                 self.members.clone_from(&begun.members);
                 self.steps = vec![0; begun.members.len()];
                 let all = text::plural(begun.members.len(), "workload");
                 (None, Some(("fleet", format!("{all}, {} at a time; {} may fail", begun.parallel, begun.max_failed))))
             }
-            Event::Of { member, event } => (Some(*member), self.of_run(*member, event)),
-            Event::Ended { member, outcome } => {
+            FleetEvent::Run { member, event } => (Some(*member), self.of_run(*member, event)),
+            FleetEvent::Ended { member, outcome } => {
                 let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
-                (Some(*member), Some(("end", text::clean(&format!("{}{reason}", outcome.outcome)).into_owned())))
+                (Some(*member), Some(("end", text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned())))
             }
-            Event::Spent => (None, Some(("fleet", "--max-failed exceeded: not starting more workloads".to_owned()))),
-            Event::Notice(message) => (None, Some(("fleet", text::clean(message).into_owned()))),
-            Event::Total(_) => (None, None),
+            FleetEvent::BudgetExceeded => {
+                (None, Some(("fleet", "--max-failed exceeded: not starting more workloads".to_owned())))
+            }
+            FleetEvent::Notice(message) => (None, Some(("fleet", text::sanitize(message).into_owned()))),
+            FleetEvent::Total(_) => (None, None),
         };
-        let Some((word, sentence)) = told else { return };
+        let Some((word, sentence)) = reported else { return };
         let who = member.map(|member| format!("{}: ", name(&self.members[member], has_contexts(&self.members))));
-        self.to.put(&log_line(at, word, &format!("{}{sentence}", who.unwrap_or_default())));
+        self.to.write(&log_line(at, word, &format!("{}{sentence}", who.unwrap_or_default())));
     }
 
     fn finish(&mut self) -> io::Result<()> {

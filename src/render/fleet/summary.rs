@@ -6,36 +6,36 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::{asks, more_or_less, name};
+use super::{delta_cells, name, requests_delta_text};
 use crate::core::exit::Exit;
-use crate::core::fleet::{Event, Item, Total};
-use crate::core::resources::Key;
+use crate::core::fleet::{FleetEvent, FleetItem, FleetTotals};
+use crate::core::resources::ResourceKey;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::core::status::command;
 use crate::render::evidence::fleet_warnings;
-use crate::render::paint::{Line, Paint};
+use crate::render::paint::{Line, TextStyle};
 use crate::render::sink::Sink;
-use crate::render::table::{Column, Cut, Table};
+use crate::render::table::{Column, Table, TruncateAt};
 use crate::render::{Reporter, change, look, text};
 
 const COLUMNS: &[Column] = &[
-    Column::filled("CONTEXT"),
+    Column::non_empty("CONTEXT"),
     Column::new("NAMESPACE"),
     Column::new("WORKLOAD"),
     Column::new("PODS"),
     Column::new("CHANGE"),
-    Column::filled("CPU"),
-    Column::filled("MEMORY"),
+    Column::non_empty("CPU"),
+    Column::non_empty("MEMORY"),
     Column::new("OUTCOME"),
 ];
 
 /// The order in which columns are truncated on a narrow terminal.
-const CUTS: [(usize, Cut); 3] = [(4, Cut::End), (2, Cut::Middle), (0, Cut::Middle)];
+const CUTS: [(usize, TruncateAt); 3] = [(4, TruncateAt::End), (2, TruncateAt::Middle), (0, TruncateAt::Middle)];
 
 const PLANNED: &str = "planned";
 
 /// Maximum reasons listed individually.
-const NAMED: usize = 20;
+const MAX_REASONS: usize = 20;
 
 pub struct Summary {
     to: Sink,
@@ -48,7 +48,7 @@ impl Summary {
         Self { to, columns, colored }
     }
 
-    fn text(&self, total: &Total) -> String {
+    fn text(&self, total: &FleetTotals) -> String {
         let mut table = Table::new(COLUMNS, false);
         let mut items = total.items.iter().collect::<Vec<_>>();
         items.sort_by_key(|item| (item.outcome.exit_code != 0, item.member.context.as_deref()));
@@ -59,34 +59,34 @@ impl Summary {
         table.fit(self.columns, &CUTS);
         let reasons = total.items.iter().filter(|item| !item.outcome.reason.is_empty());
         let mut text = format!("{table}\n");
-        for item in reasons.clone().take(NAMED) {
+        for item in reasons.clone().take(MAX_REASONS) {
             let reason = format!("{}: {}", item.outcome.outcome, item.outcome.reason);
-            let _ = writeln!(text, "{}: {}", name(&item.member, has_contexts), text::clean(&reason));
+            let _ = writeln!(text, "{}: {}", name(&item.member, has_contexts), text::sanitize(&reason));
         }
-        match reasons.count().saturating_sub(NAMED) {
+        match reasons.count().saturating_sub(MAX_REASONS) {
             0 => {}
             more => {
                 let _ = writeln!(text, "and {more} more: see -o json or kubectl kapr history for all reasons");
             }
         }
         // Downtime matters only beforehand; untested startup also afterwards.
-        let still_applies = |item: &&Item| {
+        let still_applies = |item: &&FleetItem| {
             item.outcome.outcome == PLANNED
                 || item.outcome.exit_code == 0 && item.member.startup_warning.as_deref() == Some(NOT_TESTED)
         };
         for warning in fleet_warnings(total.items.iter().filter(still_applies).map(|item| &item.member)) {
             let _ = writeln!(text, "{warning}");
         }
-        text + &self.last_line(total) + "\n" + &next(total, has_contexts)
+        text + &self.last_line(total) + "\n" + &next_commands(total, has_contexts)
     }
 
-    fn last_line(&self, total: &Total) -> String {
+    fn last_line(&self, total: &FleetTotals) -> String {
         let good = total.items.iter().filter(|item| item.outcome.exit_code == 0).count();
         let all = text::plural(total.items.len(), "workload");
         let (symbol, paint) = match total.exit_code {
-            0 => (look::GOOD, Paint::Good),
-            code if code == Exit::DoneExcept.code() => (look::WARNING, Paint::Attention),
-            _ => (look::BAD, Paint::Bad),
+            0 => (look::GOOD, TextStyle::Good),
+            code if code == Exit::PartiallyDone.code() => (look::WARNING, TextStyle::Attention),
+            _ => (look::BAD, TextStyle::Bad),
         };
         let mut words = match good {
             _ if total.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{all} checked"),
@@ -101,26 +101,26 @@ impl Summary {
             }
         }
         for (outcome, count) in counts {
-            let _ = write!(words, ", {count} {}", text::clean(outcome));
+            let _ = write!(words, ", {count} {}", text::sanitize(outcome));
         }
-        words += &more_or_less(total.asks);
-        Line::new().with(paint, symbol).with(Paint::Strong, format!(" {words}")).show(usize::MAX, self.colored)
+        words += &requests_delta_text(total.requests_delta);
+        Line::new().with(paint, symbol).with(TextStyle::Strong, format!(" {words}")).render(usize::MAX, self.colored)
     }
 }
 
 /// Suggested next commands.
-fn next(total: &Total, has_contexts: bool) -> String {
+fn next_commands(total: &FleetTotals, has_contexts: bool) -> String {
     let first = |outcomes: &[&str]| total.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
-    let on = |verb: &str, item: &Item| {
+    let on = |verb: &str, item: &FleetItem| {
         let context = item.member.context.as_deref().filter(|_| has_contexts);
         let context = context.map_or(String::new(), |context| format!(" --context {context}"));
         format!("{}{context}", command(verb, &item.member.workload))
     };
     let mut text = String::new();
     let mut add = |what: &str, how: &str| {
-        let _ = writeln!(text, "{what:<20} {}", text::clean(how));
+        let _ = writeln!(text, "{what:<20} {}", text::sanitize(how));
     };
-    let mut validated = BTreeMap::<_, Vec<&Item>>::new();
+    let mut validated = BTreeMap::<_, Vec<&FleetItem>>::new();
     for item in total.items.iter().filter(|item| item.outcome.outcome == "validated") {
         validated.entry((&item.member.context, &item.member.workload.namespace)).or_default().push(item);
     }
@@ -139,10 +139,10 @@ fn next(total: &Total, has_contexts: bool) -> String {
 }
 
 /// Abbreviates changes for the table: `cpu 200m→100m`.
-fn briefly(changes: &[String]) -> String {
+fn abbreviate_changes(changes: &[String]) -> String {
     let brief = |change: &String| {
-        let short = |text: String, key: Key| text.replace(key.path(), change::name(key));
-        Key::ALL.into_iter().fold(change.replace(" → ", "→"), short)
+        let short = |text: String, key: ResourceKey| text.replace(key.path(), change::name(key));
+        ResourceKey::ALL.into_iter().fold(change.replace(" → ", "→"), short)
     };
     match changes {
         [one] => brief(one).split_once(": ").map_or_else(|| brief(one), |(_, values)| values.to_owned()),
@@ -150,27 +150,27 @@ fn briefly(changes: &[String]) -> String {
     }
 }
 
-fn row(item: &Item, has_contexts: bool) -> [String; 8] {
+fn row(item: &FleetItem, has_contexts: bool) -> [String; 8] {
     let member = &item.member;
     let dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
-    let [cpu, memory] = asks(member.asks);
+    let [cpu, memory] = delta_cells(member.requests_delta);
     [
         dash(member.context.as_deref().filter(|_| has_contexts).unwrap_or_default()),
         member.workload.namespace.clone(),
         member.workload.to_string(),
         member.pods.to_string(),
-        dash(&briefly(&member.changes)),
+        dash(&abbreviate_changes(&member.changes)),
         cpu,
         memory,
         item.outcome.outcome.clone(),
     ]
 }
 
-impl Reporter<Event> for Summary {
-    fn event(&mut self, _: Timestamp, event: &Event) {
-        if let Event::Total(total) = event {
+impl Reporter<FleetEvent> for Summary {
+    fn event(&mut self, _: Timestamp, event: &FleetEvent) {
+        if let FleetEvent::Total(total) = event {
             let text = self.text(total);
-            self.to.put(&text);
+            self.to.write(&text);
         }
     }
 

@@ -7,66 +7,69 @@ use super::json::Json;
 use super::plain::Plain;
 use super::summary::Summary;
 use crate::core::exit::Exit;
-use crate::core::fleet::{Asks, Begun, Event, Item, MaxFailed, Member, Outcome, Total};
+use crate::core::fleet::{
+    FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, MaxFailed, RequestsDelta, WorkloadOutcome,
+};
 use crate::core::rollout::event::Event as RunEvent;
 use crate::core::rollout::waiting::{WaitReason, WaitingOn};
 use crate::core::workload::{WorkloadKind, WorkloadRef};
 use crate::render::Reporter;
-use crate::render::live::Picture as _;
+use crate::render::live::LiveView as _;
 use crate::render::sink::Sink;
-use crate::render::stories::{Paper, Story};
+use crate::render::stories::{EventScript, SharedBuffer};
 
-fn member(index: usize) -> Member {
+fn member(index: usize) -> FleetMember {
     let workload =
         WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: format!("web-{index}") };
     let changes = vec!["app: requests.cpu 100m → 50m".to_owned()];
-    let asks = Asks { millicores: -200, bytes: 0 };
-    Member { pods: 4, changes, asks, ..Member::new(workload, Some("prod".to_owned())) }
+    let requests_delta = RequestsDelta { millicores: -200, bytes: 0 };
+    FleetMember { pods: 4, changes, requests_delta, ..FleetMember::new(workload, Some("prod".to_owned())) }
 }
 
-fn done() -> Outcome {
-    Outcome::new(Exit::Done, "validated", "")
+fn done() -> WorkloadOutcome {
+    WorkloadOutcome::new(Exit::Done, "validated", "")
 }
 
-fn bad() -> Outcome {
-    Outcome::new(Exit::RolledBack, "rolled back", "pod web-1-x: at target but not ready after 5m")
+fn bad() -> WorkloadOutcome {
+    WorkloadOutcome::new(Exit::RolledBack, "rolled back", "pod web-1-x: at target but not ready after 5m")
 }
 
 /// `count` workloads: three finished (one of them failed), two running, the rest pending.
-fn story(count: usize) -> Vec<(i64, Event)> {
-    let begun = Begun { members: (0..count).map(member).collect(), parallel: 2, max_failed: MaxFailed::Percent(5) };
+fn story(count: usize) -> Vec<(i64, FleetEvent)> {
+    let begun =
+        FleetStarted { members: (0..count).map(member).collect(), parallel: 2, max_failed: MaxFailed::Percent(5) };
     let step = |member, step| {
         let event =
             RunEvent::StepStarted { step, share: "50%".parse().unwrap(), wanted: 2, eligible: 4, pods: Vec::new() };
-        Event::Of { member, event }
+        FleetEvent::Run { member, event }
     };
-    let started = |member| Event::Of { member, event: Story::begin(4, "50%,100%").events.remove(0).1 };
-    let mut events = vec![(0, Event::Begun(begun))];
+    let started = |member| FleetEvent::Run { member, event: EventScript::begin(4, "50%,100%").events.remove(0).1 };
+    let mut events = vec![(0, FleetEvent::Started(begun))];
     events.extend((0..5).map(|member| (1, started(member))));
     events.extend((0..5).map(|member| (2, step(member, 1))));
     events.extend(
         [(31, 0, done()), (41, 1, bad()), (61, 2, done())]
-            .map(|(at, member, outcome)| (at, Event::Ended { member, outcome })),
+            .map(|(at, member, outcome)| (at, FleetEvent::Ended { member, outcome })),
     );
     events
 }
 
-fn tell(reporter: &mut dyn Reporter<Event>, events: &[(i64, Event)]) {
+fn tell(reporter: &mut dyn Reporter<FleetEvent>, events: &[(i64, FleetEvent)]) {
     for (at, event) in events {
         reporter.event(Timestamp::from_second(*at).unwrap(), event);
     }
     reporter.finish().unwrap();
 }
 
-fn total(count: usize) -> (i64, Event) {
+fn total(count: usize) -> (i64, FleetEvent) {
     let outcome = |index: usize| match index {
         1 => bad(),
         0 | 2 => done(),
-        _ => Outcome::new(Exit::RefusedBefore, "not tried", ""),
+        _ => WorkloadOutcome::new(Exit::Refused, "not tried", ""),
     };
-    let items = (0..count).map(|index| Item { member: member(index), outcome: outcome(index) }).collect();
-    let asks = Asks { millicores: -400, bytes: 0 };
-    (62, Event::Total(Total { exit_code: 3, began: Timestamp::UNIX_EPOCH, items, asks }))
+    let items = (0..count).map(|index| FleetItem { member: member(index), outcome: outcome(index) }).collect();
+    let requests_delta = RequestsDelta { millicores: -400, bytes: 0 };
+    (62, FleetEvent::Total(FleetTotals { exit_code: 3, began: Timestamp::UNIX_EPOCH, items, requests_delta }))
 }
 
 #[test]
@@ -87,7 +90,7 @@ fn five_hundred_workloads_fit_a_screen() {
     }
     let outcome = bad();
     for member in 10..60 {
-        board.apply(Timestamp::from_second(70).unwrap(), &Event::Ended { member, outcome: outcome.clone() });
+        board.apply(Timestamp::from_second(70).unwrap(), &FleetEvent::Ended { member, outcome: outcome.clone() });
     }
     let lines = board.lines(79, 23, Timestamp::from_second(71).unwrap(), false);
     assert_eq!(lines.len(), 23);
@@ -96,21 +99,21 @@ fn five_hundred_workloads_fit_a_screen() {
 
 #[test]
 fn a_log_has_a_line_for_each_change_of_a_workload() {
-    let paper = Paper::default();
+    let paper = SharedBuffer::default();
     tell(&mut Plain::new(Sink::new(Box::new(paper.clone()))), &story(6));
     insta::assert_snapshot!(paper.text());
 }
 
 #[test]
 fn the_last_words_name_who_needs_eyes_last() {
-    let paper = Paper::default();
+    let paper = SharedBuffer::default();
     tell(&mut Summary::new(Sink::new(Box::new(paper.clone())), 100, false), &[total(5)]);
     insta::assert_snapshot!(paper.text());
 }
 
 #[test]
 fn every_line_of_a_run_names_its_workload() {
-    let paper = Paper::default();
+    let paper = SharedBuffer::default();
     let mut events = story(6);
     events.push(total(6));
     tell(&mut Json::new(Sink::new(Box::new(paper.clone()))), &events);
@@ -125,13 +128,13 @@ fn every_line_of_a_run_names_its_workload() {
 #[test]
 fn an_outage_is_logged_once_per_cluster() {
     let on = Some(WaitingOn {
-        reason: WaitReason::Cluster { message: String::new() },
+        reason: WaitReason::ApiServer { message: String::new() },
         since: Timestamp::UNIX_EPOCH,
         until: None,
     });
     let mut events = story(6);
-    events.extend([3, 4].map(|member| (70, Event::Of { member, event: RunEvent::Waiting { on: on.clone() } })));
-    let paper = Paper::default();
+    events.extend([3, 4].map(|member| (70, FleetEvent::Run { member, event: RunEvent::Waiting { on: on.clone() } })));
+    let paper = SharedBuffer::default();
     tell(&mut Plain::new(Sink::new(Box::new(paper.clone()))), &events);
     assert_eq!(paper.text().matches("waiting for the API server").count(), 1);
 }

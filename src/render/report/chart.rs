@@ -3,11 +3,11 @@
 
 use jiff::Timestamp;
 
-use super::figures::{meaning, reading};
-use super::words::{Words, minute};
+use super::figures::{evaluator_description, format_value};
+use super::words::{ReportWording, minute};
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::look::Tally;
-use crate::core::report::{Account, Signal};
+use crate::core::analysis::look::GroupStats;
+use crate::core::report::{EvaluatorMeasurements, RunReport};
 use crate::render::look_line;
 use crate::render::text::{age_at, plural};
 
@@ -44,11 +44,11 @@ pub struct Chart {
     pub steps: Vec<(String, String)>,
     pub from: String,
     pub to: String,
-    pub rows: Vec<LookRow>,
+    pub rows: Vec<MeasurementRow>,
 }
 
 /// One measurement as a table row.
-pub struct LookRow {
+pub struct MeasurementRow {
     pub time: String,
     pub step: String,
     pub verdict: &'static str,
@@ -88,7 +88,7 @@ impl Scale {
 }
 
 /// The x position in tenths of a percent.
-fn across(at: Timestamp, [from, to]: [Timestamp; 2], margin: i64) -> i64 {
+fn x_position(at: Timestamp, [from, to]: [Timestamp; 2], margin: i64) -> i64 {
     let whole = to.as_second() - from.as_second();
     if whole <= 0 {
         return 500;
@@ -101,11 +101,11 @@ fn percent(tenths: i64) -> String {
 }
 
 impl Chart {
-    pub fn of(signal: &Signal, account: &Account, words: Words) -> Option<Self> {
-        let looks = &signal.looks;
+    pub fn of(signal: &EvaluatorMeasurements, account: &RunReport, words: ReportWording) -> Option<Self> {
+        let looks = &signal.measurements;
         let (from, to) = (looks.first()?.1.at, looks.last()?.1.at);
         let threshold = looks.last()?.1.threshold;
-        let x = |at: Timestamp| percent(across(at, [from, to], MARGIN));
+        let x = |at: Timestamp| percent(x_position(at, [from, to], MARGIN));
         let means = looks.iter().flat_map(|(_, look)| [look.canary.mean, look.control.mean]).flatten();
         let singles = looks.iter().flat_map(|(_, look)| {
             look.pods.iter().filter_map(move |pod| Some((look.at, pod.sample.state.measured()?.value)))
@@ -113,14 +113,14 @@ impl Chart {
         let all = means.chain(singles.clone().map(|(_, value)| value)).chain([threshold]).map(Decimal::get_millionths);
         let (low, high) = all.fold((0, 0), |(low, high), value| (value.min(low), value.max(high)));
         let scale = Scale { low, high: high.saturating_add((high - low) / 8).max(low + 10_000) };
-        let dots = |value: fn(&Tally) -> Option<Decimal>, is_canary: bool| {
+        let dots = |value: fn(&GroupStats) -> Option<Decimal>, is_canary: bool| {
             let tally =
                 looks.iter().map(move |(_, look)| (look.at, if is_canary { &look.canary } else { &look.control }));
             tally.map(|(at, tally)| value(tally).map(|mean| Dot { x: x(at), y: scale.y(mean) })).collect::<Vec<_>>()
         };
         let (canary, control) = (dots(|tally| tally.mean, true), dots(|tally| tally.mean, false));
         let name = &signal.evaluator;
-        let (title, about) = meaning(name).map_or_else(
+        let (title, about) = evaluator_description(name).map_or_else(
             || ((words.quote)(name), "The result of your custom query.".to_owned()),
             |(title, about)| (title.to_owned(), about.to_owned()),
         );
@@ -129,8 +129,8 @@ impl Chart {
             text: text(signal, &title),
             title,
             about,
-            grid: grid.map(|value| (scale.y(value), reading(name, value))).collect(),
-            threshold: (scale.y(threshold), format!("threshold {}", reading(name, threshold))),
+            grid: grid.map(|value| (scale.y(value), format_value(name, value))).collect(),
+            threshold: (scale.y(threshold), format!("threshold {}", format_value(name, threshold))),
             is_compared: !control.iter().all(Option::is_none),
             canary_lines: lines(&canary),
             control_lines: lines(&control),
@@ -157,10 +157,10 @@ fn end(from: Timestamp, to: Timestamp) -> String {
 }
 
 /// Labels at each step's first measurement, skipping those that would overlap.
-fn steps(signal: &Signal, account: &Account, from: Timestamp, to: Timestamp) -> Vec<(String, String)> {
+fn steps(signal: &EvaluatorMeasurements, account: &RunReport, from: Timestamp, to: Timestamp) -> Vec<(String, String)> {
     let (mut found, mut last, mut free) = (Vec::new(), None, i64::MIN);
-    for (step, look) in &signal.looks {
-        let at = across(look.at, [from, to], MARGIN);
+    for (step, look) in &signal.measurements {
+        let at = x_position(look.at, [from, to], MARGIN);
         if last != Some(*step) && at >= free {
             found.push((percent(at), share(account, *step)));
             free = at + 120;
@@ -176,22 +176,27 @@ fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
 }
 
 /// The step's share of pods, as a label.
-pub fn share(account: &Account, step: usize) -> String {
+pub fn share(account: &RunReport, step: usize) -> String {
     let shares = account.chapter.summary.started.policy.steps.shares();
     shares.get(step).map_or_else(|| (step + 1).to_string(), ToString::to_string)
 }
 
-fn value(signal: &Signal, tally: &Tally) -> String {
+fn value(signal: &EvaluatorMeasurements, tally: &GroupStats) -> String {
     match tally.mean {
         _ if tally.is_empty() => "no pods".to_owned(),
-        Some(mean) => format!("{} ({})", reading(&signal.evaluator, mean), plural(tally.pods, "pod")),
+        Some(mean) => format!("{} ({})", format_value(&signal.evaluator, mean), plural(tally.pods, "pod")),
         None if tally.states.contains_key("Idle") => "idle".to_owned(),
         None => "unknown".to_owned(),
     }
 }
 
-fn row(signal: &Signal, look: &crate::core::analysis::look::Look, step: String, words: Words) -> LookRow {
-    LookRow {
+fn row(
+    signal: &EvaluatorMeasurements,
+    look: &crate::core::analysis::look::Measurement,
+    step: String,
+    words: ReportWording,
+) -> MeasurementRow {
+    MeasurementRow {
         time: look.at.strftime("%H:%M:%S").to_string(),
         step,
         verdict: look_line::verdict(look),
@@ -201,15 +206,15 @@ fn row(signal: &Signal, look: &crate::core::analysis::look::Look, step: String, 
     }
 }
 
-fn text(signal: &Signal, title: &str) -> String {
-    let Some((_, last)) = signal.looks.last() else { return String::new() };
-    let failed = signal.looks.iter().filter(|(_, look)| look_line::verdict(look) == "Fail").count();
+fn text(signal: &EvaluatorMeasurements, title: &str) -> String {
+    let Some((_, last)) = signal.measurements.last() else { return String::new() };
+    let failed = signal.measurements.iter().filter(|(_, look)| look_line::verdict(look) == "Fail").count();
     format!(
         "{title} in {}. In the last one, pods with the new values: {}; unchanged pods: {}; threshold: {}. {failed} of them failed. The table below lists them all.",
-        plural(signal.looks.len(), "measurement"),
+        plural(signal.measurements.len(), "measurement"),
         value(signal, &last.canary),
         value(signal, &last.control),
-        reading(&signal.evaluator, last.threshold),
+        format_value(&signal.evaluator, last.threshold),
     )
 }
 
@@ -230,13 +235,13 @@ pub struct Bar {
 const BAR: i64 = 40;
 
 /// The timeline of the run's steps.
-pub fn bars(account: &Account) -> Vec<Bar> {
+pub fn bars(account: &RunReport) -> Vec<Bar> {
     let run = &account.chapter.summary;
     let (from, to) = (run.at, account.until);
     let mut bars = Vec::new();
     let mut y = 0;
     for step in &run.steps {
-        let x = |at: Option<Timestamp>| across(at.unwrap_or(to), [from, to], 0);
+        let x = |at: Option<Timestamp>| x_position(at.unwrap_or(to), [from, to], 0);
         let (begin, there, end) = (x(Some(step.started)), x(step.at_target), x(step.passed));
         let end = if step.at_target.is_some() { end } else { there };
         let after = |at: Option<Timestamp>| {

@@ -3,8 +3,8 @@
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling, memory_headroom};
 use crate::core::quantity::{Bytes, Millicores};
-use crate::core::report::{Change, Prices};
-use crate::core::resources::Key;
+use crate::core::report::{Prices, RequestsChange};
+use crate::core::resources::ResourceKey;
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
@@ -41,12 +41,12 @@ pub struct Figure {
 }
 
 impl Figure {
-    pub fn cpu(change: &Change) -> Self {
+    pub fn cpu(change: &RequestsChange) -> Self {
         let of = |amount: Option<Millicores>| amount.map(Millicores::get);
         Self::new("CPU", [of(change.before.cpu), of(change.after.cpu)], change.cpu(), cores)
     }
 
-    pub fn memory(change: &Change) -> Self {
+    pub fn memory(change: &RequestsChange) -> Self {
         let of = |amount: Option<Bytes>| amount.map(Bytes::get);
         Self::new("Memory", [of(change.before.memory), of(change.after.memory)], change.memory(), memory)
     }
@@ -83,7 +83,7 @@ fn share(beyond: i64, before: u64) -> String {
 }
 
 /// `41.25 EUR less`; `None` without prices, or if no priced resource is requested.
-pub fn money(prices: Option<&Prices>, change: &Change) -> Option<String> {
+pub fn money(prices: Option<&Prices>, change: &RequestsChange) -> Option<String> {
     let prices = prices?;
     let saved = prices.saved(change)?;
     let amount = if saved < Decimal::ZERO { Decimal::ZERO.minus(saved) } else { saved };
@@ -95,17 +95,17 @@ pub fn money(prices: Option<&Prices>, change: &Change) -> Option<String> {
 }
 
 /// A display name such as `CPU request`.
-pub const fn setting(key: Key) -> &'static str {
+pub const fn setting(key: ResourceKey) -> &'static str {
     match key {
-        Key::RequestsCpu => "CPU request",
-        Key::RequestsMemory => "memory request",
-        Key::LimitsCpu => "CPU limit",
-        Key::LimitsMemory => "memory limit",
+        ResourceKey::RequestsCpu => "CPU request",
+        ResourceKey::RequestsMemory => "memory request",
+        ResourceKey::LimitsCpu => "CPU limit",
+        ResourceKey::LimitsMemory => "memory limit",
     }
 }
 
 /// An evaluator's title and description.
-pub fn meaning(evaluator: &str) -> Option<(&'static str, &'static str)> {
+pub fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'static str)> {
     Some(match evaluator {
         cpu_throttling::NAME => ("CPU throttling", "The share of time in which the CPU limit throttled the pods."),
         cpu_pressure::NAME => ("CPU pressure", "The share of time in which tasks in the pods waited for CPU."),
@@ -115,8 +115,8 @@ pub fn meaning(evaluator: &str) -> Option<(&'static str, &'static str)> {
 }
 
 /// Formats an evaluator's value. Ratios are shown in percent.
-pub fn reading(evaluator: &str, value: Decimal) -> String {
-    if meaning(evaluator).is_none() {
+pub fn format_value(evaluator: &str, value: Decimal) -> String {
+    if evaluator_description(evaluator).is_none() {
         return format!("{value:.2}");
     }
     let percent = Decimal::millionths(value.get_millionths().saturating_mul(100));

@@ -2,15 +2,17 @@
 
 use serde_json::{Value, json};
 
-use super::words::{Words, plain, reason};
+use super::words::{ReportWording, plain, reason};
 use crate::core::quantity::{Bytes, Millicores};
-use crate::core::report::{Account, Change, Effect, Lasting, Now, Pods, Report, Undo};
+use crate::core::report::{
+    CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunEffect, RunReport,
+};
 
 pub fn json(report: &Report) -> Value {
     let totals = report.totals();
     json!({
         "kind": "Report",
-        "madeAt": report.made_at,
+        "madeAt": report.generated_at,
         "context": report.context,
         "prices": report.prices.as_ref().map(|prices| json!({
             "cpu": prices.cpu,
@@ -23,12 +25,12 @@ pub fn json(report: &Report) -> Value {
             "unchanged": totals.unchanged,
             "unknown": totals.unknown,
         },
-        "workloads": report.accounts.iter().map(|one| account(one, report)).collect::<Vec<_>>(),
+        "workloads": report.runs.iter().map(|one| account(one, report)).collect::<Vec<_>>(),
         "unread": report.unread.iter().map(|(workload, why)| json!({"workload": workload, "reason": why})).collect::<Vec<_>>(),
     })
 }
 
-fn change(change: &Change, report: &Report) -> Value {
+fn change(change: &RequestsChange, report: &Report) -> Value {
     let cpu = |amount: Option<Millicores>| amount.map(Millicores::get);
     let memory = |amount: Option<Bytes>| amount.map(Bytes::get);
     json!({
@@ -43,8 +45,8 @@ fn change(change: &Change, report: &Report) -> Value {
     })
 }
 
-fn account(account: &Account, report: &Report) -> Value {
-    let words = Words { quote: plain };
+fn account(account: &RunReport, report: &Report) -> Value {
+    let words = ReportWording { quote: plain };
     let run = &account.chapter.summary;
     json!({
         "workload": account.workload,
@@ -61,9 +63,9 @@ fn account(account: &Account, report: &Report) -> Value {
         "origin": run.started.origin,
         "change": account.effect.change().map(|one| change(one, report)),
         "noChange": match &account.effect {
-            Effect::Changed(_) => None,
-            Effect::Unchanged => Some("unchanged".to_owned()),
-            Effect::Unknown(why) => Some(reason(*why)),
+            RunEffect::Changed(_) => None,
+            RunEffect::Unchanged => Some("unchanged".to_owned()),
+            RunEffect::Unknown(why) => Some(reason(*why)),
         },
         "target": run.started.target,
         "steps": run.steps,
@@ -72,32 +74,32 @@ fn account(account: &Account, report: &Report) -> Value {
         "pods": pods(account),
         "preempted": run.preempted,
         "notObserved": account.gaps.iter().map(|gap| words.gap(gap, account)).collect::<Vec<_>>(),
-        "keep": match &account.lasting {
-            Lasting::OnThesePodsOnly { keep, .. } => Some(keep),
-            Lasting::NotAsked | Lasting::NotKnown | Lasting::InTemplate | Lasting::WithNextDeploy => None,
+        "keep": match &account.new_pods {
+            NewPodValues::OnThesePodsOnly { keep, .. } => Some(keep),
+            NewPodValues::NotApplicable | NewPodValues::NotKnown | NewPodValues::InTemplate | NewPodValues::WithNextDeploy => None,
         },
     "resume": account.resume,
         "undo": match &account.undo {
-            Undo::Command(command) => Some(command),
-            Undo::Nothing | Undo::LaterRun(_) | Undo::WorkloadGone | Undo::InTemplate => None,
+            RollbackOption::Command(command) => Some(command),
+            RollbackOption::Nothing | RollbackOption::LaterRun(_) | RollbackOption::WorkloadGone | RollbackOption::InTemplate => None,
         },
     })
 }
 
 /// `null` if the record has no per-pod data.
-fn pods(account: &Account) -> Value {
-    let Pods::Listed(rows) = &account.pods else { return Value::Null };
+fn pods(account: &RunReport) -> Value {
+    let ReportPods::Listed(rows) = &account.pods else { return Value::Null };
     let values = |of: &[Option<u64>]| {
-        let named = account.wanted.iter().zip(of).map(|(wanted, value)| {
-            json!({"container": wanted.container, "key": wanted.key, "value": value.map(|value| wanted.key.show(value))})
+        let named = account.targets.iter().zip(of).map(|(wanted, value)| {
+            json!({"container": wanted.container, "key": wanted.key, "value": value.map(|value| wanted.key.display(value))})
         });
         named.collect::<Vec<_>>()
     };
     let rows = rows.iter().map(|row| {
         let (state, now, restarts) = match &row.now {
-            Now::Seen { values: now, restarts } => ("seen", Some(values(now)), Some(*restarts)),
-            Now::Gone => ("gone", None, None),
-            Now::Unread => ("unread", None, None),
+            CurrentPod::Seen { values: now, restarts } => ("seen", Some(values(now)), Some(*restarts)),
+            CurrentPod::Gone => ("gone", None, None),
+            CurrentPod::Unread => ("unread", None, None),
         };
         json!({
             "name": row.name,

@@ -22,8 +22,8 @@ pub use markdown::markdown;
 
 use self::figures::{Figure, money};
 use self::section::Section;
-use self::words::{Words, minute, plain, priced, reason};
-use crate::core::report::{Effect, Place, Report, Totals};
+use self::words::{ReportWording, minute, plain, prices_note, reason};
+use crate::core::report::{Report, ReportScope, RunEffect, Totals};
 use crate::render::text::plural;
 
 const STYLE: &str = include_str!("../../../templates/report/style.css");
@@ -56,8 +56,8 @@ struct Page<'a> {
 
 /// Renders the HTML report.
 pub fn html(report: &Report) -> Result<String, askama::Error> {
-    let words = Words { quote: plain };
-    let accounts = report.accounts.iter().enumerate();
+    let words = ReportWording { quote: plain };
+    let accounts = report.runs.iter().enumerate();
     let sections = accounts.map(|(id, account)| Section::new(id, account, report, words)).collect::<Vec<_>>();
     let totals = report.totals();
     let has_money = report.prices.is_some();
@@ -65,14 +65,14 @@ pub fn html(report: &Report) -> Result<String, askama::Error> {
     heads.extend(has_money.then_some(("Money", true)));
     Page {
         version: env!("CARGO_PKG_VERSION"),
-        policy: policy(),
+        policy: content_security_policy(),
         style: STYLE,
         script: SCRIPT,
-        made: minute(report.made_at),
+        made: minute(report.generated_at),
         context: report.context.as_deref().map(plain),
         title: words.title(report),
         summary: words.summary(report),
-        only: sections.first().filter(|_| report.place == Place::Workload),
+        only: sections.first().filter(|_| report.scope == ReportScope::Workload),
         sections: &sections,
         heads,
         has_money,
@@ -88,7 +88,7 @@ pub fn html(report: &Report) -> Result<String, askama::Error> {
 
 /// The Content-Security-Policy. It allows only the inline style and script, so nothing loads and injected markup is
 /// inert.
-fn policy() -> String {
+fn content_security_policy() -> String {
     let hash = |text: &str| BASE64_STANDARD.encode(Sha256::digest(text.as_bytes()));
     format!(
         "default-src 'none'; style-src 'sha256-{}'; script-src 'sha256-{}'; base-uri 'none'; form-action 'none'",
@@ -110,21 +110,21 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
             "Totals are the requests of the resized containers at the end of each run. Requests are the capacity that a cluster reserves for pods."
                 .to_owned(),
         );
-    } else if let (Place::Workload, [one]) = (&report.place, &report.accounts[..]) {
+    } else if let (ReportScope::Workload, [one]) = (&report.scope, &report.runs[..]) {
         notes.push(match &one.effect {
-            Effect::Unknown(why) => format!("No total: {}.", reason(*why)),
-            Effect::Changed(_) | Effect::Unchanged => "The pods' requests are unchanged.".to_owned(),
+            RunEffect::Unknown(why) => format!("No total: {}.", reason(*why)),
+            RunEffect::Changed(_) | RunEffect::Unchanged => "The pods' requests are unchanged.".to_owned(),
         });
     } else {
         notes.push("No workload has new values, so there is no total.".to_owned());
     }
-    if report.place != Place::Workload {
+    if report.scope != ReportScope::Workload {
         notes.push("Only the last run of each workload is counted. Earlier runs are in its details.".to_owned());
     }
-    if report.place != Place::Workload && totals.unknown > 0 {
+    if report.scope != ReportScope::Workload && totals.unknown > 0 {
         notes.push(format!("{} not in the totals; see the table for the reason.", was(totals.unknown)));
     }
-    notes.extend(report.prices.as_ref().map(priced));
+    notes.extend(report.prices.as_ref().map(prices_note));
     notes
 }
 
@@ -132,7 +132,7 @@ fn was(workloads: usize) -> String {
     if workloads == 1 { "1 workload is".to_owned() } else { format!("{workloads} workloads are") }
 }
 
-fn unread(workload: &crate::core::workload::WorkloadRef, why: &str, words: Words) -> String {
+fn unread(workload: &crate::core::workload::WorkloadRef, why: &str, words: ReportWording) -> String {
     format!(
         "{} in {}: {}",
         (words.quote)(&workload.to_string()),

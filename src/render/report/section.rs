@@ -4,14 +4,16 @@ use jiff::Timestamp;
 
 use super::chart::{Bar, Chart, bars, share};
 use super::figures::{Figure, money, setting};
-use super::words::{Advice, Words, before, minute, plain, reason, standing, undo};
+use super::words::{Advice, ReportWording, before, minute, plain, reason, status_badge, undo};
 use crate::core::evidence::recheck;
-use crate::core::history::Chapter;
-use crate::core::journal::Fate;
-use crate::core::past::{Found, short};
-use crate::core::report::{Account, Effect, Now, Place, PodRow, Pods, Report, Standing, Unknown, Wanted};
+use crate::core::history::HistoryEntry;
+use crate::core::journal::PodDisposition;
+use crate::core::past::{UsageHistory, short_duration};
+use crate::core::report::{
+    CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue, UnknownEffect,
+};
 use crate::render::past_view::charts;
-use crate::render::text::{age, clean, plural};
+use crate::render::text::{age, plural, sanitize};
 use crate::render::{evidence, wording};
 
 pub struct Section {
@@ -32,7 +34,7 @@ pub struct Section {
     /// Why there are no figures.
     pub unknown: Option<String>,
     pub values: Vec<ValueRow>,
-    pub past: Vec<Past>,
+    pub past: Vec<UsageSection>,
     pub charts: Vec<Chart>,
     pub bars: Vec<Bar>,
     pub settings: Vec<String>,
@@ -41,7 +43,7 @@ pub struct Section {
     pub lasting: Option<Advice>,
     pub undo: Advice,
     pub facts: Vec<(&'static str, String)>,
-    pub others: Vec<Other>,
+    pub others: Vec<OtherRunRow>,
 }
 
 /// One target value of the run.
@@ -53,7 +55,7 @@ pub struct ValueRow {
 }
 
 /// A container's usage history before the run.
-pub struct Past {
+pub struct UsageSection {
     pub title: String,
     pub sentences: Vec<String>,
     /// Text charts.
@@ -71,7 +73,7 @@ pub struct Row {
 }
 
 /// Another run of the same workload.
-pub struct Other {
+pub struct OtherRunRow {
     pub run: u32,
     pub began: String,
     pub word: &'static str,
@@ -79,10 +81,10 @@ pub struct Other {
 }
 
 impl Section {
-    pub fn new(id: usize, account: &Account, report: &Report, words: Words) -> Self {
+    pub fn new(id: usize, account: &RunReport, report: &Report, words: ReportWording) -> Self {
         let crashes = recheck::describe(&account.unhealthy).map(|crashes| (words.quote)(&crashes));
-        let shown = if crashes.is_some() { Standing::NeedsHelp } else { account.standing };
-        let (symbol, word) = standing(shown);
+        let shown = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { account.status };
+        let (symbol, word) = status_badge(shown);
         let run = &account.chapter.summary;
         let change = account.effect.change();
         Self {
@@ -107,13 +109,13 @@ impl Section {
             bars: bars(account),
             settings: settings(account, words),
             rows: match &account.pods {
-                Pods::Listed(rows) => rows.iter().map(|row| pod(row, account, words)).collect(),
-                Pods::Counted(_) => Vec::new(),
+                ReportPods::Listed(rows) => rows.iter().map(|row| pod(row, account, words)).collect(),
+                ReportPods::Counted(_) => Vec::new(),
             },
             gaps: account.gaps.iter().map(|gap| words.gap(gap, account)).collect(),
-            lasting: words.lasting(&account.lasting).or_else(|| resume(account)),
+            lasting: words.lasting(&account.new_pods).or_else(|| resume(account)),
             undo: undo(&account.undo),
-            facts: facts(account, report.made_at, words),
+            facts: facts(account, report.generated_at, words),
             others: others(account),
         }
         .with_steps_of(run.started.policy.steps.shares().len())
@@ -132,42 +134,42 @@ impl Section {
     }
 }
 
-const fn class(standing: Standing) -> &'static str {
+const fn class(standing: ReportStatus) -> &'static str {
     match standing {
-        Standing::Done => "good",
-        Standing::NeedsHelp => "bad",
-        Standing::Halted | Standing::UnderWay | Standing::Undone => "attention",
-        Standing::Aborted | Standing::Superseded => "quiet",
+        ReportStatus::Done => "good",
+        ReportStatus::RollbackIncomplete => "bad",
+        ReportStatus::Stopped | ReportStatus::InProgress | ReportStatus::RolledBack => "attention",
+        ReportStatus::Aborted | ReportStatus::Superseded => "quiet",
     }
 }
 
-fn place(account: &Account, report: &Report, words: Words) -> String {
+fn place(account: &RunReport, report: &Report, words: ReportWording) -> String {
     let kind = account.workload.kind.singular();
-    match report.place {
-        Place::Everywhere => format!("{kind} in {}", (words.quote)(&account.workload.namespace)),
-        Place::Workload | Place::Namespace(_) => kind.to_owned(),
+    match report.scope {
+        ReportScope::AllNamespaces => format!("{kind} in {}", (words.quote)(&account.workload.namespace)),
+        ReportScope::Workload | ReportScope::Namespace(_) => kind.to_owned(),
     }
 }
 
-fn resume(account: &Account) -> Option<Advice> {
+fn resume(account: &RunReport) -> Option<Advice> {
     let command = account.resume.as_deref()?;
     Some(("To resume the run:".to_owned(), Some(plain(command))))
 }
 
 /// The text shown in place of totals.
-fn unknown(effect: &Effect) -> Option<String> {
+fn unknown(effect: &RunEffect) -> Option<String> {
     match effect {
-        Effect::Changed(_) => None,
-        Effect::Unchanged => Some("unchanged".to_owned()),
-        Effect::Unknown(why) => Some(reason(*why)),
+        RunEffect::Changed(_) => None,
+        RunEffect::Unchanged => Some("unchanged".to_owned()),
+        RunEffect::Unknown(why) => Some(reason(*why)),
     }
 }
 
-fn values(account: &Account, words: Words) -> Vec<ValueRow> {
-    let one = |wanted: &Wanted| {
-        let after = match account.standing {
-            Standing::Undone => format!("as before; {} was tried", wanted.key.show(wanted.value)),
-            _ => wanted.key.show(wanted.value),
+fn values(account: &RunReport, words: ReportWording) -> Vec<ValueRow> {
+    let one = |wanted: &TargetValue| {
+        let after = match account.status {
+            ReportStatus::RolledBack => format!("as before; {} was tried", wanted.key.display(wanted.value)),
+            _ => wanted.key.display(wanted.value),
         };
         ValueRow {
             container: (words.quote)(&wanted.container),
@@ -176,57 +178,57 @@ fn values(account: &Account, words: Words) -> Vec<ValueRow> {
             after,
         }
     };
-    account.wanted.iter().map(one).collect()
+    account.targets.iter().map(one).collect()
 }
 
-fn past(found: &Found) -> Past {
-    Past {
-        title: format!("{} in the {} before the run", clean(&found.container), short(found.span)),
-        sentences: found.sentences().iter().map(|(_, sentence)| clean(sentence).into_owned()).collect(),
+fn past(found: &UsageHistory) -> UsageSection {
+    UsageSection {
+        title: format!("{} in the {} before the run", sanitize(&found.container), short_duration(found.span)),
+        sentences: found.findings().iter().map(|(_, message)| sanitize(message).into_owned()).collect(),
         picture: charts(found).join("\n"),
     }
 }
 
-fn settings(account: &Account, words: Words) -> Vec<String> {
+fn settings(account: &RunReport, words: ReportWording) -> Vec<String> {
     let several = account.chapter.summary.started.target.len() > 1;
-    let one = |wanted: &Wanted| {
+    let one = |wanted: &TargetValue| {
         let container = if several { format!("{}: ", (words.quote)(&wanted.container)) } else { String::new() };
         format!("{container}{}", setting(wanted.key))
     };
-    account.wanted.iter().map(one).collect()
+    account.targets.iter().map(one).collect()
 }
 
-fn pod(row: &PodRow, account: &Account, words: Words) -> Row {
+fn pod(row: &PodRow, account: &RunReport, words: ReportWording) -> Row {
     let (step, left) = match row.fate {
-        Fate::Taken { step } => (share(account, step), ""),
-        Fate::Released => ("–".to_owned(), "released by this run"),
-        Fate::Skipped => ("–".to_owned(), "skipped: not enough node capacity"),
-        Fate::Evicted => ("–".to_owned(), "evicted and replaced"),
-        Fate::Foreign => ("–".to_owned(), "excluded: changed by another client"),
+        PodDisposition::Selected { step } => (share(account, step), ""),
+        PodDisposition::Superseded => ("–".to_owned(), "released by this run"),
+        PodDisposition::Skipped => ("–".to_owned(), "skipped: not enough node capacity"),
+        PodDisposition::Evicted => ("–".to_owned(), "evicted and replaced"),
+        PodDisposition::Foreign => ("–".to_owned(), "excluded: changed by another client"),
     };
     let show = |at: usize, value: Option<u64>| {
-        value.map_or_else(|| "none".to_owned(), |value| account.wanted[at].key.show(value))
+        value.map_or_else(|| "none".to_owned(), |value| account.targets[at].key.display(value))
     };
     let both = |at: usize, old: Option<u64>| match &row.now {
-        Now::Seen { values, .. } if values[at] == old => format!("{}, as before", show(at, old)),
-        Now::Seen { values, .. } => format!("{} → {}", show(at, old), show(at, values[at])),
-        Now::Gone | Now::Unread => format!("{} before", show(at, old)),
+        CurrentPod::Seen { values, .. } if values[at] == old => format!("{}, as before", show(at, old)),
+        CurrentPod::Seen { values, .. } => format!("{} → {}", show(at, old), show(at, values[at])),
+        CurrentPod::Gone | CurrentPod::Unread => format!("{} before", show(at, old)),
     };
     let values = row.before.iter().enumerate().map(|(at, old)| both(at, *old));
     Row {
         name: (words.quote)(&row.name),
         step,
-        note: if left.is_empty() && row.now == Now::Gone { "since deleted" } else { left },
+        note: if left.is_empty() && row.now == CurrentPod::Gone { "since deleted" } else { left },
         values: settings(account, words).into_iter().zip(values).collect(),
         restarts: match &row.now {
-            Now::Seen { restarts: 0, .. } => "none".to_owned(),
-            Now::Seen { restarts, .. } => restarts.to_string(),
-            Now::Gone | Now::Unread => "unknown".to_owned(),
+            CurrentPod::Seen { restarts: 0, .. } => "none".to_owned(),
+            CurrentPod::Seen { restarts, .. } => restarts.to_string(),
+            CurrentPod::Gone | CurrentPod::Unread => "unknown".to_owned(),
         },
     }
 }
 
-fn facts(account: &Account, now: Timestamp, words: Words) -> Vec<(&'static str, String)> {
+fn facts(account: &RunReport, now: Timestamp, words: ReportWording) -> Vec<(&'static str, String)> {
     let run = &account.chapter.summary;
     let took = age(account.chapter.duration(now));
     let ended =
@@ -243,26 +245,28 @@ fn facts(account: &Account, now: Timestamp, words: Words) -> Vec<(&'static str, 
         run.takeovers.iter().map(|next| ("Taken over", format!("{}, {}", (words.quote)(&next.by), minute(next.at)))),
     );
     let preempted = Some(&run.preempted).filter(|pods| !pods.is_empty());
-    facts.extend(preempted.map(|pods| ("Preemption", (words.quote)(&wording::made_room(pods)))));
+    facts.extend(preempted.map(|pods| ("Preemption", (words.quote)(&wording::preempted_summary(pods)))));
     facts.extend(run.started.reason.as_deref().map(|reason| ("Reason", (words.quote)(reason))));
     facts.push(("Values from", (words.quote)(&run.started.origin)));
-    facts.push(("Program", format!("kubectl-kapr {}", (words.quote)(&run.started.program))));
+    facts.push(("Program", format!("kubectl-kapr {}", (words.quote)(&run.started.version))));
     facts
 }
 
-fn others(account: &Account) -> Vec<Other> {
-    let one = |(chapter, effect): &(Chapter, Effect)| Other {
+fn others(account: &RunReport) -> Vec<OtherRunRow> {
+    let one = |(chapter, effect): &(HistoryEntry, RunEffect)| OtherRunRow {
         run: chapter.summary.started.run,
         began: minute(chapter.summary.at),
-        word: wording::outcome_word(chapter),
+        word: wording::outcome_label(chapter),
         effect: match effect {
-            Effect::Changed(change) => {
+            RunEffect::Changed(change) => {
                 let [cpu, memory] = [Figure::cpu(change), Figure::memory(change)];
                 format!("{}: CPU {}, memory {}", plural(change.pods, "pod"), cpu.difference, memory.difference)
             }
-            Effect::Unchanged | Effect::Unknown(Unknown::Superseded { .. }) => unknown(effect).unwrap_or_default(),
-            Effect::Unknown(why) => reason(*why),
+            RunEffect::Unchanged | RunEffect::Unknown(UnknownEffect::Superseded { .. }) => {
+                unknown(effect).unwrap_or_default()
+            }
+            RunEffect::Unknown(why) => reason(*why),
         },
     };
-    account.others.iter().map(one).collect()
+    account.other_runs.iter().map(one).collect()
 }

@@ -5,51 +5,51 @@ use std::time::Duration;
 use super::*;
 use crate::core::analysis::compare::Fails;
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::expected::Group;
-use crate::core::analysis::look::{Look, Outcome, PodLook, Tally};
-use crate::core::analysis::sample::{Measured, PodSample, State};
+use crate::core::analysis::expected::AnalysisGroup;
+use crate::core::analysis::look::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
+use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::Entry;
-use crate::core::past::Found;
+use crate::core::past::UsageHistory;
 use crate::core::pod::PodUid;
-use crate::core::report::{Account, Live, Prices, Source};
+use crate::core::report::{LiveWorkload, Prices, ReportInputs, RunReport};
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::outcome::Ending;
-use crate::core::status::Operator;
+use crate::core::rollout::outcome::RunOutcome;
+use crate::core::status::LeaseHolder;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
-use crate::render::pictures::{self, Scribe};
+use crate::render::pictures::{self, RecordBuilder};
 
 /// Markup, a mention, a link, code and terminal control characters.
 const BAD: &str =
     "<script>alert(1)</script>\"><img src=x onerror=alert(1)>' @all [a](http://evil.example) `x` |\n\u{1b}[2J\u{202e}";
 
-fn look(evaluator: &str, name: &str, percent: u32, after: u64) -> Look {
-    let measured = Measured::plain(Decimal::percent(percent), 9);
+fn look(evaluator: &str, name: &str, percent: u32, after: u64) -> Measurement {
+    let measured = SampleValue::plain(Decimal::percent(percent), 9);
     let sample = PodSample {
         uid: PodUid::new("u"),
         name: name.into(),
-        group: Group::Canary,
+        group: AnalysisGroup::Canary,
         container: "app".into(),
-        state: State::Measured(measured),
+        state: SampleState::Measured(measured),
         at_least: None,
     };
-    let tally = |pods, percent| Tally { pods, mean: Some(Decimal::percent(percent)), ..Tally::default() };
-    Look {
+    let tally = |pods, percent| GroupStats { pods, mean: Some(Decimal::percent(percent)), ..GroupStats::default() };
+    Measurement {
         evaluator: evaluator.to_owned(),
         at: pictures::at(after),
         lookback: Duration::from_mins(5),
-        outcome: Outcome::Judged(if percent > 25 { Verdict::Fail } else { Verdict::Pass }),
+        outcome: MeasurementOutcome::Judged(if percent > 25 { Verdict::Fail } else { Verdict::Pass }),
         query: String::new(),
         threshold: Decimal::percent(25),
         canary: tally(2, percent),
         control: tally(9, 2),
-        pods: vec![PodLook { sample, past: None, line: None, fails: Fails::No, capped: false }],
+        pods: vec![PodMeasurement { sample, baseline: None, cutoff: None, fails: Fails::No, capped: false }],
         remarks: Vec::new(),
     }
 }
 
 /// A container that once exceeded its new limit.
-fn used_before(text: &str) -> Found {
+fn used_before(text: &str) -> UsageHistory {
     let found = serde_json::json!({
         "container": text, "span": "7d", "covered": "7d", "samples": 2016, "aboveRequest": 0, "aboveLimit": null,
         "cpu": {"value": 90, "pod": text},
@@ -63,37 +63,38 @@ fn used_before(text: &str) -> Found {
 }
 
 /// Two steps, the first with two measurements. Names and messages are `text`.
-fn story(text: &str, evaluator: &str) -> Scribe {
-    let (mut scribe, mut pods) = (Scribe::new(), pictures::pods(11));
+fn story(text: &str, evaluator: &str) -> RecordBuilder {
+    let (mut scribe, mut pods) = (RecordBuilder::new(), pictures::pods(11));
     pods[0].name = text.into();
     scribe.start('3', pictures::TWO, 11, Some(text));
     let run = scribe.record.run.as_mut().unwrap();
     run.started.policy.analysis.evaluators = vec!["cpu-throttling".parse().unwrap()];
     run.started.history = vec![used_before(text)];
-    scribe.take(0, &pods[..2]);
-    scribe.pass(12);
+    scribe.select(0, &pods[..2]);
+    scribe.advance(12);
     let generations = crate::core::journal::Generations::default();
     scribe.write(vec![Entry::AtTarget { step: 0, pods: 2, generations }, Entry::Analyzing { step: 0 }]);
     for percent in [3, 4] {
-        scribe.pass(60);
-        let looks = vec![look(evaluator, text, percent, scribe.now)];
-        scribe.write(vec![Entry::Looked { step: 0, looks }]);
+        scribe.advance(60);
+        let measurements = vec![look(evaluator, text, percent, scribe.now)];
+        scribe.write(vec![Entry::Measured { step: 0, measurements }]);
     }
     scribe.write(vec![Entry::Passed { step: 0 }]);
     scribe.step(1, &pods[2..], 11);
     scribe
 }
 
-fn report(scribe: &Scribe, name: &str, place: Place) -> Report {
+fn report(scribe: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: name.into(), name: name.into() };
-    let live = Live::Unread(name.to_owned());
-    let source = Source { workload: &workload, record: &scribe.record, operator: &Operator::Nobody, live: &live };
+    let live = LiveWorkload::Unread(name.to_owned());
+    let source =
+        ReportInputs { workload: &workload, record: &scribe.record, operator: &LeaseHolder::Vacant, live: &live };
     Report {
-        made_at: pictures::at(scribe.now + 60),
+        generated_at: pictures::at(scribe.now + 60),
         context: Some(name.to_owned()),
-        place,
-        prices: Some(Prices { cpu: Some(Decimal::whole(25)), memory: None, currency: "EUR".to_owned() }),
-        accounts: vec![Account::of(source, None, pictures::at(scribe.now)).unwrap()],
+        scope,
+        prices: Some(Prices { cpu: Some(Decimal::from_integer(25)), memory: None, currency: "EUR".to_owned() }),
+        runs: vec![RunReport::of(source, None, pictures::at(scribe.now)).unwrap()],
         unread: vec![(workload, name.to_owned())],
     }
 }
@@ -101,9 +102,9 @@ fn report(scribe: &Scribe, name: &str, place: Place) -> Report {
 fn hostile() -> Vec<Report> {
     let mut undone = story(BAD, BAD);
     let cause = Cause::Refused { pod: BAD.into(), message: BAD.into() };
-    undone.write_as(BAD, vec![Entry::RollbackStarted { cause: cause.clone(), keeps: false }]);
-    undone.end(Ending::RollbackIncomplete { cause }, &[BAD]);
-    let places = [Place::Workload, Place::Namespace(BAD.to_owned()), Place::Everywhere];
+    undone.write_as(BAD, vec![Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
+    undone.end(RunOutcome::RollbackIncomplete { cause }, &[BAD]);
+    let places = [ReportScope::Workload, ReportScope::Namespace(BAD.to_owned()), ReportScope::AllNamespaces];
     places.into_iter().map(|place| report(&undone, BAD, place)).collect()
 }
 
@@ -111,7 +112,7 @@ fn hostile() -> Vec<Report> {
 fn untrusted_text_is_escaped_in_html() {
     for report in hostile() {
         let page = html(&report).unwrap();
-        assert_eq!((page.matches("<script").count(), page.matches("<img").count()), (1, 0), "{:?}", report.place);
+        assert_eq!((page.matches("<script").count(), page.matches("<img").count()), (1, 0), "{:?}", report.scope);
         assert!(page.contains("&#60;script&#62;alert(1)"), "the text itself is shown");
         // Quotes are escaped, so the text cannot close an attribute.
         assert!(!page.contains("\"><img") && !page.contains("onerror=alert(1)>"));
@@ -140,7 +141,7 @@ fn hostile_text_is_code_in_markdown() {
 #[test]
 fn the_page_loads_nothing() {
     let scribe = story("web-0", "cpu-throttling");
-    for place in [Place::Workload, Place::Everywhere] {
+    for place in [ReportScope::Workload, ReportScope::AllNamespaces] {
         let page = html(&report(&scribe, "web", place)).unwrap();
         for word in ["http:", "https:", "src=", "url(", "@import", "<link", "<iframe", "style=", "onclick", "fetch("] {
             assert!(!page.contains(word), "{word}");
@@ -162,8 +163,8 @@ fn the_page_loads_nothing() {
 #[test]
 fn one_that_went_well() {
     let mut scribe = story("payments-0", "cpu-throttling");
-    scribe.end(Ending::ValidatedWithoutPersistence, &[]);
-    let mut report = report(&scribe, "payments", Place::Workload);
+    scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    let mut report = report(&scribe, "payments", ReportScope::Workload);
     report.unread.clear();
     insta::assert_snapshot!(markdown(&report));
 }
@@ -171,8 +172,8 @@ fn one_that_went_well() {
 #[test]
 fn json_has_the_sums_as_numbers() {
     let mut scribe = story("payments-0", "cpu-throttling");
-    scribe.end(Ending::ValidatedWithoutPersistence, &[]);
-    let json = json(&report(&scribe, "payments", Place::Everywhere));
+    scribe.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    let json = json(&report(&scribe, "payments", ReportScope::AllNamespaces));
     let cpu = serde_json::json!({"before": 220, "after": 275, "difference": 55});
     assert_eq!(json["totals"]["change"]["cpuMillicores"], cpu);
     assert_eq!(json["workloads"][0]["change"], json["totals"]["change"]);

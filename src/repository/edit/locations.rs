@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::core::resources::{ContainerResources, Key};
+use crate::core::resources::{ContainerResources, ResourceKey};
 use crate::manifest::export::yaml;
 use crate::manifest::kustomization;
 use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
@@ -113,7 +113,7 @@ fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) ->
         if pointer.len() <= target.len() {
             add(target, shape);
         } else if shape == Shape::Block {
-            for key in Key::ALL {
+            for key in ResourceKey::ALL {
                 add(&[target, &json::key_path(key)].concat(), Shape::Quantity(key));
             }
         }
@@ -336,7 +336,8 @@ impl Layers<'_> {
         let name =
             |key| if self.shape == Shape::Block { format!("{}.{key}", dotted(self.path)) } else { dotted(self.path) };
         for (index, parameter) in items(&json::get(&document.value, helm)["parameters"]).iter().enumerate() {
-            let keys = Key::ALL.into_iter().filter(|key| [Shape::Block, Shape::Quantity(*key)].contains(&self.shape));
+            let keys =
+                ResourceKey::ALL.into_iter().filter(|key| [Shape::Block, Shape::Quantity(*key)].contains(&self.shape));
             for resource in keys.filter(|key| parameter["name"] == name(*key)) {
                 let path = [helm, &[key("parameters"), Segment::Index(index), key("value")]].concat();
                 self.found.push(document.location(&path, Shape::Quantity(resource), Preference::Existing));

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::core::resources::{Key, Resources};
+use crate::core::resources::{ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted, segments};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::json::{self, JsonPath, key, last_key};
@@ -42,7 +42,7 @@ pub fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, wanted: &Re
         let build = Build::Helm(with_markers(helm, &values, &candidates));
         let output = lookup.catalog.renderer.render(lookup.snapshot, &build, release);
         let rendered = json::container_resources(&output.objects[lookup.position(&output.objects)?], container)?;
-        let source = |key: Key| {
+        let source = |key: ResourceKey| {
             let index =
                 (0..candidates.len()).find(|index| json::quantity(key, &marker(*index, key)) == rendered.get(key))?;
             let (path, shape) = candidates[index].clone();
@@ -55,7 +55,7 @@ pub fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, wanted: &Re
     found.unwrap_or_default().into_iter().collect()
 }
 
-fn marker(index: usize, key: Key) -> Value {
+fn marker(index: usize, key: ResourceKey) -> Value {
     json!(format!("{}{}", FIRST_MARKER + index, if key.is_cpu() { "m" } else { "Mi" }))
 }
 
@@ -75,7 +75,7 @@ fn with_markers(helm: &HelmBuild, values: &Value, candidates: &[Candidate]) -> H
             json::set(&mut helm.values, path, marker(index, *key));
             continue;
         }
-        for key in Key::ALL {
+        for key in ResourceKey::ALL {
             json::set(&mut helm.values, &[path.clone(), json::key_path(key)].concat(), marker(index, key));
         }
     }
@@ -97,9 +97,9 @@ fn names_block(key: &str) -> bool {
 }
 
 /// The resource that a flat key is named after, as one of its keys.
-fn flat_resource(path: &[Segment]) -> Option<Key> {
+fn flat_resource(path: &[Segment]) -> Option<ResourceKey> {
     let name = dotted(&path[path.len().saturating_sub(2)..]).to_lowercase();
-    [("cpu", Key::RequestsCpu), ("mem", Key::RequestsMemory)]
+    [("cpu", ResourceKey::RequestsCpu), ("mem", ResourceKey::RequestsMemory)]
         .into_iter()
         .find(|(word, _)| name.contains(word))
         .map(|(_, key)| key)

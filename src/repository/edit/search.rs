@@ -11,7 +11,7 @@ use super::probe::{is_block, matching_block, probe};
 use super::verify::{Verdict, Verifier};
 use crate::core::resources::{ContainerResources, Resources};
 use crate::manifest::gotmpl;
-use crate::manifest::inject::{Change, above_limit};
+use crate::manifest::inject::{InjectedChange, above_limit};
 use crate::manifest::path::{self, Segment, Shape, dotted, segments};
 use crate::repository::discovery::pipeline::narrow;
 use crate::repository::discovery::select::{Lookup, SelectedSource};
@@ -30,7 +30,7 @@ pub struct Placement {
     pub files: Edits,
     /// The contents that `files` replace. New files are absent.
     pub before: Edits,
-    pub changes: Vec<Change>,
+    pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
     pub unverified: Option<String>,
     /// Other environments and fields that change too, which `--allow-shared` permits.
@@ -75,7 +75,7 @@ pub fn place(
         }
         verifier.goal.insert(name.clone(), before.overlaid(wanted));
         let (workload, changed) = (lookup.workload.to_string(), wanted.changes_from(before));
-        changes.extend((!changed.is_empty()).then(|| Change {
+        changes.extend((!changed.is_empty()).then(|| InjectedChange {
             workload,
             container: name.clone(),
             before: *before,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::core::resources::{ContainerResources, Key, Resources};
+use crate::core::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
@@ -77,7 +77,8 @@ impl Verifier<'_> {
             Some(_) => catalog.renderer.render_uncached(before, &builds[0], self.lookup.live.release.as_ref()).objects,
             None => old.objects.clone(),
         };
-        let is_quantity = |_, path: &[Segment]| Key::ALL.into_iter().any(|key| path.ends_with(&json::key_path(key)));
+        let is_quantity =
+            |_, path: &[Segment]| ResourceKey::ALL.into_iter().any(|key| path.ends_with(&json::key_path(key)));
         let is_allowed = || {
             self.lookup.choice.allow_shared && first_change(&old.objects, &new.objects, is_quantity, again).is_none()
         };
@@ -93,12 +94,13 @@ impl Verifier<'_> {
 
     /// Whether `path` is a request or limit that has its final value.
     fn is_at_goal(&self, object: &Value, path: &[Segment]) -> bool {
-        let has = |goal: &Resources, key: Key| {
+        let has = |goal: &Resources, key: ResourceKey| {
             goal.get(key).is_some() && json::quantity(key, json::get(object, path)) == goal.get(key)
         };
         self.blocks.iter().any(|(name, block)| {
-            let key =
-                Key::ALL.into_iter().find(|key| path.strip_prefix(block.as_slice()) == Some(&json::key_path(*key)));
+            let key = ResourceKey::ALL
+                .into_iter()
+                .find(|key| path.strip_prefix(block.as_slice()) == Some(&json::key_path(*key)));
             key.zip(self.goal.get(name)).is_some_and(|(key, goal)| has(goal, key))
         })
     }

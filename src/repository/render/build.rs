@@ -139,7 +139,8 @@ impl Inputs {
             .iter()
             .any(|field| text.contains(field));
         let included = read.resources.iter().chain(&read.components);
-        for (word, is_included) in included.map(|word| (word, true)).chain(read.words.iter().map(|word| (word, false)))
+        for (word, is_included) in
+            included.map(|word| (word, true)).chain(read.strings.iter().map(|word| (word, false)))
         {
             // A generator names its files as KEY=PATH.
             let path = join(folder(file), word.split_once('=').map_or(word.as_str(), |(_, path)| path));

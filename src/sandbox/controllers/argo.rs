@@ -11,13 +11,13 @@ use super::{name_of, number, write_status};
 use crate::sandbox::defaults;
 use crate::sandbox::registry::{REPLICA_SETS, ROLLOUTS};
 use crate::sandbox::storage::Key;
-use crate::sandbox::world::{World, is_deleting, key_of};
+use crate::sandbox::world::{SandboxState, is_deleting, key_of};
 
-pub(super) fn sync(world: &mut World, key: &Key) {
-    let Some(rollout) = world.get(&ROLLOUTS, key).filter(|rollout| !is_deleting(rollout)) else { return };
+pub(super) fn sync(state: &mut SandboxState, key: &Key) {
+    let Some(rollout) = state.get(&ROLLOUTS, key).filter(|rollout| !is_deleting(rollout)) else { return };
     let uid = rollout["metadata"]["uid"].as_str().unwrap_or_default();
-    let keys = world.dependents(uid, REPLICA_SETS.id);
-    let sets = keys.iter().filter_map(|key| world.get(&REPLICA_SETS, key)).collect::<Vec<_>>();
+    let keys = state.dependents(uid, REPLICA_SETS.id);
+    let sets = keys.iter().filter_map(|key| state.get(&REPLICA_SETS, key)).collect::<Vec<_>>();
     let decoded = decode(rollout["spec"]["template"].clone());
     let (template, collisions) = (&decoded, rollout["status"]["collisionCount"].as_u64().unwrap_or(0));
     let hash = templates::hash(template, collisions);
@@ -29,8 +29,8 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     let Some(new) = same else {
         // Recording the new revision writes the whole object back from the controller's Go types.
         let rollout =
-            world.update(&ROLLOUTS, key, |rollout| rollout["spec"]["template"] = decoded.clone()).unwrap_or(rollout);
-        return create_set(world, &rollout, &hash, if sets.is_empty() { desired } else { 0 });
+            state.update(&ROLLOUTS, key, |rollout| rollout["spec"]["template"] = decoded.clone()).unwrap_or(rollout);
+        return create_set(state, &rollout, &hash, if sets.is_empty() { desired } else { 0 });
     };
     let stable = sets.iter().find(|set| *hash_of(set) == rollout["status"]["stableRS"]).unwrap_or(new);
     let has_steps = rollout["spec"]["strategy"]["canary"]["steps"].as_array().is_some_and(|steps| !steps.is_empty());
@@ -41,14 +41,14 @@ pub(super) fn sync(world: &mut World, key: &Key) {
         for set in &sets {
             let is_new = key_of(set) == key_of(new);
             let others = if key_of(set) == key_of(stable) { desired - canaries } else { 0 };
-            scale(world, set, if is_new { canaries } else { others });
+            scale(state, set, if is_new { canaries } else { others });
         }
     } else if rollout["spec"]["strategy"]["blueGreen"].is_object() {
-        scale(world, new, desired);
+        scale(state, new, desired);
     }
-    let ready = |set: &Value| world.tally(set["metadata"]["uid"].as_str().unwrap_or_default()).ready;
+    let ready = |set: &Value| state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default()).ready;
     let is_through = !is_update || !has_steps && rollout["spec"]["paused"] != true && ready(new) == desired;
-    status(world, key, &rollout, &sets, new, if is_through { new } else { stable });
+    status(state, key, &rollout, &sets, new, if is_through { new } else { stable });
 }
 
 /// Drops the empty strings and the `false` of `readOnly` that Go omits, and quotes numeric quantities.
@@ -73,9 +73,9 @@ fn hash_of(set: &Value) -> &Value {
     &set["metadata"]["labels"][ROLLOUT_HASH]
 }
 
-fn create_set(world: &mut World, rollout: &Value, hash: &str, replicas: usize) {
+fn create_set(state: &mut SandboxState, rollout: &Value, hash: &str, replicas: usize) {
     let namespace = rollout["metadata"]["namespace"].as_str().unwrap_or_default();
-    let mut metadata = world.metadata(namespace, &format!("{}-{hash}", name_of(rollout)));
+    let mut metadata = state.metadata(namespace, &format!("{}-{hash}", name_of(rollout)));
     let (mut template, mut selector) = (rollout["spec"]["template"].clone(), rollout["spec"]["selector"].clone());
     template["metadata"]["labels"][ROLLOUT_HASH] = hash.into();
     selector["matchLabels"][ROLLOUT_HASH] = hash.into();
@@ -84,7 +84,7 @@ fn create_set(world: &mut World, rollout: &Value, hash: &str, replicas: usize) {
     metadata["ownerReferences"] = json!([owner_reference(&ROLLOUTS, rollout)]);
     let set = json!({"kind": "ReplicaSet", "apiVersion": "apps/v1", "metadata": metadata,
         "spec": {"replicas": replicas, "selector": selector, "template": template}, "status": {"replicas": 0}});
-    world.put(&REPLICA_SETS, with_defaults(set));
+    state.put(&REPLICA_SETS, with_defaults(set));
 }
 
 /// A custom resource is not defaulted, but the ReplicaSets created from it are.
@@ -94,8 +94,8 @@ fn with_defaults(mut set: Value) -> Value {
     set
 }
 
-fn scale(world: &mut World, set: &Value, replicas: usize) {
-    world.update(&REPLICA_SETS, &key_of(set), |set| {
+fn scale(state: &mut SandboxState, set: &Value, replicas: usize) {
+    state.update(&REPLICA_SETS, &key_of(set), |set| {
         if set["spec"]["replicas"] != replicas {
             set["spec"]["replicas"] = replicas.into();
             set["metadata"]["generation"] = (set["metadata"]["generation"].as_i64().unwrap_or(1) + 1).into();
@@ -103,8 +103,8 @@ fn scale(world: &mut World, set: &Value, replicas: usize) {
     });
 }
 
-fn status(world: &mut World, key: &Key, rollout: &Value, sets: &[Arc<Value>], new: &Value, stable: &Value) {
-    let tally = |set: &Value| world.tally(set["metadata"]["uid"].as_str().unwrap_or_default());
+fn status(state: &mut SandboxState, key: &Key, rollout: &Value, sets: &[Arc<Value>], new: &Value, stable: &Value) {
+    let tally = |set: &Value| state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default());
     let (alive, ready) =
         sets.iter().map(|set| tally(set)).fold((0, 0), |sum, one| (sum.0 + one.alive, sum.1 + one.ready));
     let is_whole = hash_of(new) == hash_of(stable) && rollout["spec"]["paused"] != true;
@@ -118,5 +118,5 @@ fn status(world: &mut World, key: &Key, rollout: &Value, sets: &[Arc<Value>], ne
     if let Some(count) = rollout["status"].get("collisionCount") {
         status["collisionCount"] = count.clone();
     }
-    write_status(world, &ROLLOUTS, key, status);
+    write_status(state, &ROLLOUTS, key, status);
 }

@@ -10,14 +10,14 @@ use super::{create_pod, delete_pod, dependent_pods, free_pod_name, write_status}
 use crate::sandbox::registry::{DAEMON_SETS, PODS};
 use crate::sandbox::scheduler;
 use crate::sandbox::storage::Key;
-use crate::sandbox::world::{World, health, is_deleting, key_of};
+use crate::sandbox::world::{SandboxState, health, is_deleting, key_of};
 
-pub(super) fn sync(world: &mut World, key: &Key) {
-    let Some(set) = world.get(&DAEMON_SETS, key).filter(|s| !is_deleting(s)) else { return };
-    let revision = templates::newest_revision(world, &DAEMON_SETS, &set);
+pub(super) fn sync(state: &mut SandboxState, key: &Key) {
+    let Some(set) = state.get(&DAEMON_SETS, key).filter(|s| !is_deleting(s)) else { return };
+    let revision = templates::newest_revision(state, &DAEMON_SETS, &set);
     let hash = &revision["metadata"]["labels"][REVISION_HASH];
     let probe = json!({"spec": set["spec"]["template"]["spec"]});
-    let nodes: Vec<String> = world
+    let nodes: Vec<String> = state
         .kubelets
         .nodes
         .iter()
@@ -25,15 +25,15 @@ pub(super) fn sync(world: &mut World, key: &Key) {
         .map(|(name, _)| name.clone())
         .collect();
     let mut pods: BTreeMap<String, Arc<Value>> = BTreeMap::new();
-    for pod in dependent_pods(world, &set) {
-        pods.insert(scheduler::meant_for(&pod).unwrap_or_default().to_owned(), pod);
+    for pod in dependent_pods(state, &set) {
+        pods.insert(scheduler::pinned_node(&pod).unwrap_or_default().to_owned(), pod);
     }
-    let ending = world.dependents(set["metadata"]["uid"].as_str().unwrap_or_default(), PODS.id).len() > pods.len();
+    let ending = state.dependents(set["metadata"]["uid"].as_str().unwrap_or_default(), PODS.id).len() > pods.len();
     for node in &nodes {
         if !pods.contains_key(node) && !ending {
-            let name = free_pod_name(world, &set);
+            let name = free_pod_name(state, &set);
             // A rejected pod is retried on the next sync.
-            let _ = create_pod(world, &DAEMON_SETS, &set, &name, |pod| {
+            let _ = create_pod(state, &DAEMON_SETS, &set, &name, |pod| {
                 pod["metadata"]["labels"][REVISION_HASH] = hash.clone();
                 pod["spec"]["affinity"] = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution":
                     {"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}]}}});
@@ -43,12 +43,12 @@ pub(super) fn sync(world: &mut World, key: &Key) {
     let all_ready = pods.len() == nodes.len() && pods.values().all(|p| health(p).ready);
     let stale = pods.values().find(|p| p["metadata"]["labels"][REVISION_HASH] != *hash);
     if let Some(pod) = stale.filter(|_| all_ready && set["spec"]["updateStrategy"]["type"] != "OnDelete") {
-        delete_pod(world, &key_of(pod));
+        delete_pod(state, &key_of(pod));
     }
     let ready = pods.values().filter(|p| health(p).ready).count();
     let updated = pods.values().filter(|p| p["metadata"]["labels"][REVISION_HASH] == *hash).count();
     let status = json!({"observedGeneration": set["metadata"]["generation"], "desiredNumberScheduled": nodes.len(),
         "currentNumberScheduled": pods.len(), "numberReady": ready, "numberAvailable": ready, "numberMisscheduled": 0,
         "updatedNumberScheduled": updated, "numberUnavailable": nodes.len().saturating_sub(ready)});
-    write_status(world, &DAEMON_SETS, key, status);
+    write_status(state, &DAEMON_SETS, key, status);
 }

@@ -14,22 +14,22 @@ use crate::sandbox::clock::Clock;
 use crate::sandbox::kubelet::Timer;
 use crate::sandbox::lifecycle::{EVICTOR, in_order};
 use crate::sandbox::registry::{EVICTION_REQUESTS, EVICTIONS, Kind, PODS};
-use crate::sandbox::request::Ask;
+use crate::sandbox::request::ApiRequest;
 use crate::sandbox::route::Target;
 use crate::sandbox::storage::Key;
-use crate::sandbox::world::{Work, World, condition, is_deleting};
+use crate::sandbox::world::{SandboxState, Work, condition, is_deleting};
 use crate::sandbox::writes;
 
 const MANAGER: &str = "evictionrequest-controller";
 /// A responder that sends no heartbeat for this long is interrupted.
-const SILENCE: Duration = Duration::from_mins(20);
+const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 /// Timeout for the active responder's final report after the pod has terminated.
-const LAST_REPORT: Duration = Duration::from_secs(5);
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for its pod to exist.
-const APPEARANCE: Duration = Duration::from_secs(3);
+const POD_LOOKUP_GRACE: Duration = Duration::from_secs(3);
 
 /// The requests and Evictions of one target pod.
-pub(super) struct Scene {
+pub(super) struct EvictionTargetState {
     /// Namespace and UID of the pod.
     pub key: Key,
     pub name: String,
@@ -39,16 +39,16 @@ pub(super) struct Scene {
     pub pod: Option<Arc<Value>>,
 }
 
-impl Scene {
-    fn of(world: &World, key: &Key) -> Option<Self> {
+impl EvictionTargetState {
+    fn of(state: &SandboxState, key: &Key) -> Option<Self> {
         let about = |kind: &Kind| -> Vec<Arc<Value>> {
-            let all = world.store.list(kind.id, Some(&key.0)).map(|(_, object)| object);
+            let all = state.store.list(kind.id, Some(&key.0)).map(|(_, object)| object);
             all.filter(|o| o["spec"]["target"]["pod"]["uid"] == *key.1).cloned().collect()
         };
         let (requests, evictions) = (about(&EVICTION_REQUESTS), about(&EVICTIONS));
         let first = evictions.first().or(requests.first())?;
         let name = first["spec"]["target"]["pod"]["name"].as_str()?.to_owned();
-        let pod = world.get(&PODS, &(key.0.clone(), name.clone())).filter(|pod| pod["metadata"]["uid"] == *key.1);
+        let pod = state.get(&PODS, &(key.0.clone(), name.clone())).filter(|pod| pod["metadata"]["uid"] == *key.1);
         Some(Self { key: key.clone(), name, requests, evictions, pod })
     }
 
@@ -70,40 +70,40 @@ fn is_final(eviction: &Value) -> bool {
 }
 
 /// Runs one step. Its writes queue the next one.
-pub(super) fn sync(world: &mut World, key: &Key) {
-    let Some(scene) = Scene::of(world, key) else { return };
+pub(super) fn sync(state: &mut SandboxState, key: &Key) {
+    let Some(scene) = EvictionTargetState::of(state, key) else { return };
     for eviction in &scene.evictions {
-        frame(world, &scene, eviction["metadata"]["name"].as_str().unwrap_or_default(), Some(eviction));
+        apply_metadata(state, &scene, eviction["metadata"]["name"].as_str().unwrap_or_default(), Some(eviction));
     }
     let succeeded = scene.evictions.iter().any(|eviction| is_true(eviction, "TargetEvicted"));
     let active = scene.evictions.iter().find(|eviction| !is_final(eviction)).cloned();
     match &active {
         Some(eviction) => {
-            progress(world, &scene, eviction);
-            evictor::sync(world, &scene, eviction);
+            progress(state, &scene, eviction);
+            evictor::sync(state, &scene, eviction);
         }
         None if !succeeded && scene.is_wanted() && scene.pod.is_some() => {
-            frame(world, &scene, &free_name(world, &scene), None);
+            apply_metadata(state, &scene, &free_name(state, &scene), None);
         }
         None => {}
     }
-    if let Some(scene) = Scene::of(world, key) {
-        answer(world, &scene);
+    if let Some(scene) = EvictionTargetState::of(state, key) {
+        sync_request_status(state, &scene);
     }
 }
 
 /// `pod-N-NAME` with the next unused number.
-fn free_name(world: &World, scene: &Scene) -> String {
+fn free_name(state: &SandboxState, scene: &EvictionTargetState) -> String {
     let number = |name: &str| {
         let rest = name.strip_prefix("pod-")?.strip_suffix(&format!("-{}", scene.name))?;
         rest.parse::<u32>().ok()
     };
-    let taken = world.store.list(EVICTIONS.id, Some(&scene.key.0)).filter_map(|((_, name), _)| number(name)).max();
+    let taken = state.store.list(EVICTIONS.id, Some(&scene.key.0)).filter_map(|((_, name), _)| number(name)).max();
     format!("pod-{}-{}", taken.unwrap_or(0) + 1, scene.name)
 }
 
 /// Applies an Eviction's labels and owners, creating it if needed.
-fn frame(world: &mut World, scene: &Scene, name: &str, old: Option<&Value>) {
+fn apply_metadata(state: &mut SandboxState, scene: &EvictionTargetState, name: &str, old: Option<&Value>) {
     let mut labels: BTreeMap<String, &str> = BTreeMap::new();
     let mut responders = vec![EVICTOR.0.to_owned()];
     let of_pod = scene.pod.as_ref().and_then(|pod| pod["spec"]["evictionResponders"].as_array());
@@ -126,7 +126,7 @@ fn frame(world: &mut World, scene: &Scene, name: &str, old: Option<&Value>) {
         metadata["uid"] = old["metadata"]["uid"].clone();
     }
     let target = json!({"target": {"pod": {"name": scene.name, "uid": scene.key.1}}});
-    apply(world, MANAGER, &EVICTIONS, None, (&scene.key.0, name), json!({"metadata": metadata, "spec": target}));
+    apply(state, MANAGER, &EVICTIONS, None, (&scene.key.0, name), json!({"metadata": metadata, "spec": target}));
 }
 
 fn time(value: &Value) -> Option<Timestamp> {
@@ -134,11 +134,11 @@ fn time(value: &Value) -> Option<Timestamp> {
 }
 
 /// Both conditions, keeping `lastTransitionTime` where the status is unchanged.
-fn conditions(world: &World, old: &Value, words: [(&str, &str, &str); 2]) -> Value {
+fn conditions(state: &SandboxState, old: &Value, words: [(&str, &str, &str); 2]) -> Value {
     let one = |kind: &str, (status, reason, message): (&str, &str, &str)| {
         let since = condition(old, kind).filter(|c| c["status"] == status).map(|c| c["lastTransitionTime"].clone());
         json!({"type": kind, "status": status, "reason": reason, "message": message,
-            "lastTransitionTime": since.unwrap_or_else(|| world.clock.stamp().into())})
+            "lastTransitionTime": since.unwrap_or_else(|| state.clock.stamp().into())})
     };
     json!([one("Failed", words[0]), one("TargetEvicted", words[1])])
 }
@@ -146,7 +146,7 @@ fn conditions(world: &World, old: &Value, words: [(&str, &str, &str); 2]) -> Val
 const AWAITING: (&str, &str, &str) = ("False", "AwaitingEviction", "");
 
 /// Computes and writes an Eviction's next status.
-fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
+fn progress(state: &mut SandboxState, scene: &EvictionTargetState, eviction: &Value) {
     let mut targets = target_responders(scene, eviction);
     let known = eviction["status"]["responders"].as_array().cloned().unwrap_or_default();
     let report = |name: &Value| known.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
@@ -155,10 +155,10 @@ fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
     let mine = active.map(|at| report(&targets[at]["name"])).unwrap_or_default();
     let is_done = !mine["completionTime"].is_null();
     let heartbeat = time(&mine["heartbeatTime"]).or_else(|| time(&mine["startTime"]));
-    let now = world.clock.wall();
+    let now = state.clock.wall();
     let mut next = None;
     let words = if scene.has_ended() {
-        let waits = active.is_some() && !is_done && waits_for_the_last(world, scene);
+        let waits = active.is_some() && !is_done && awaits_final_report(state, scene);
         if let Some(at) = active.filter(|_| !waits) {
             targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
         }
@@ -176,14 +176,14 @@ fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
         let why = "No active requesters with eviction intent.";
         [("True", "CanceledDueToNoRequesters", why), ("False", "EvictionFailed", "")]
     } else if let Some(at) = active {
-        if is_done || heartbeat.is_some_and(|heartbeat| now >= heartbeat + SILENCE) {
+        if is_done || heartbeat.is_some_and(|heartbeat| now >= heartbeat + HEARTBEAT_DEADLINE) {
             targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
             next = Some(at + 1);
         } else {
-            let left = heartbeat.map_or(SILENCE, |heartbeat| {
-                Duration::try_from((heartbeat + SILENCE).duration_since(now)).unwrap_or_default()
+            let left = heartbeat.map_or(HEARTBEAT_DEADLINE, |heartbeat| {
+                Duration::try_from((heartbeat + HEARTBEAT_DEADLINE).duration_since(now)).unwrap_or_default()
             });
-            world.after(left, Timer::Queue(Work::Leaving(scene.key.clone())));
+            state.after(left, Timer::Queue(Work::Eviction(scene.key.clone())));
         }
         [AWAITING, AWAITING]
     } else if targets.iter().all(|target| target["state"] == "Inactive") {
@@ -195,13 +195,13 @@ fn progress(world: &mut World, scene: &Scene, eviction: &Value) {
     };
     if let Some(target) = next.and_then(|at| targets.get_mut(at)) {
         target["state"] = "Active".into();
-        started[next.unwrap_or_default()] = world.clock.stamp().into();
+        started[next.unwrap_or_default()] = state.clock.stamp().into();
     }
-    write(world, scene, eviction, &targets, &started, words);
+    write(state, scene, eviction, &targets, &started, words);
 }
 
 /// The responders in the status, or at first those of the pod followed by the evictor.
-fn target_responders(scene: &Scene, eviction: &Value) -> Vec<Value> {
+fn target_responders(scene: &EvictionTargetState, eviction: &Value) -> Vec<Value> {
     let mut targets = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
     if targets.is_empty()
         && let Some(pod) = &scene.pod
@@ -217,18 +217,18 @@ fn target_responders(scene: &Scene, eviction: &Value) -> Vec<Value> {
 }
 
 /// Whether the active responder still has time for its final report.
-fn waits_for_the_last(world: &mut World, scene: &Scene) -> bool {
-    let ended = *world.ended.entry(scene.key.1.clone()).or_insert_with(Clock::instant);
-    let left = LAST_REPORT.saturating_sub(ended.elapsed());
+fn awaits_final_report(state: &mut SandboxState, scene: &EvictionTargetState) -> bool {
+    let ended = *state.terminated_at.entry(scene.key.1.clone()).or_insert_with(Clock::instant);
+    let left = FINAL_REPORT_TIMEOUT.saturating_sub(ended.elapsed());
     if !left.is_zero() {
-        world.after(left, Timer::Queue(Work::Leaving(scene.key.clone())));
+        state.after(left, Timer::Queue(Work::Eviction(scene.key.clone())));
     }
     !left.is_zero()
 }
 
 fn write(
-    world: &mut World,
-    scene: &Scene,
+    state: &mut SandboxState,
+    scene: &EvictionTargetState,
     eviction: &Value,
     targets: &[Value],
     started: &[Value],
@@ -256,18 +256,18 @@ fn write(
             start => json!({"name": target["name"], "startTime": start}),
         })
         .collect();
-    let mut status = json!({"observedGeneration": 1, "conditions": conditions(world, eviction, words),
+    let mut status = json!({"observedGeneration": 1, "conditions": conditions(state, eviction, words),
         "requesters": requesters});
     if !targets.is_empty() {
         (status["targetResponders"], status["responders"]) = (targets.into(), reports.into());
     }
     let name = eviction["metadata"]["name"].as_str().unwrap_or_default();
     let body = json!({"metadata": {"uid": eviction["metadata"]["uid"]}, "status": status});
-    apply(world, MANAGER, &EVICTIONS, Some("status"), (&scene.key.0, name), body);
+    apply(state, MANAGER, &EVICTIONS, Some("status"), (&scene.key.0, name), body);
 }
 
 /// Copies the Eviction's conditions to each request.
-fn answer(world: &mut World, scene: &Scene) {
+fn sync_request_status(state: &mut SandboxState, scene: &EvictionTargetState) {
     let succeeded = scene.evictions.iter().find(|eviction| is_true(eviction, "TargetEvicted"));
     let relevant = succeeded.or_else(|| scene.evictions.iter().find(|e| !is_final(e))).or(scene.evictions.last());
     for request in &scene.requests {
@@ -277,7 +277,7 @@ fn answer(world: &mut World, scene: &Scene) {
             Some((text("status"), text("reason"), text("message")))
         };
         let (failed, evicted) = (words("Failed"), words("TargetEvicted"));
-        let lost = invalid(world, scene, request);
+        let lost = invalid(state, scene, request);
         let both = match (&failed, &evicted, &lost) {
             (Some(f), Some(e), _) => [(&*f.0, &*f.1, &*f.2), (&*e.0, &*e.1, &*e.2)],
             (_, _, Some(why)) if relevant.is_none() => {
@@ -286,34 +286,34 @@ fn answer(world: &mut World, scene: &Scene) {
             _ => [("False", "AwaitingEviction", "waiting for an Eviction to report on progress"); 2],
         };
         let status = json!({"observedGeneration": request["metadata"]["generation"],
-            "conditions": conditions(world, request, both)});
+            "conditions": conditions(state, request, both)});
         let name = request["metadata"]["name"].as_str().unwrap_or_default();
         let body = json!({"metadata": {"uid": request["metadata"]["uid"]}, "status": status});
-        apply(world, MANAGER, &EVICTION_REQUESTS, Some("status"), (&scene.key.0, name), body);
+        apply(state, MANAGER, &EVICTION_REQUESTS, Some("status"), (&scene.key.0, name), body);
     }
 }
 
 /// The reason a request has no target pod, once the wait for the pod has expired.
-fn invalid(world: &mut World, scene: &Scene, request: &Value) -> Option<String> {
+fn invalid(state: &mut SandboxState, scene: &EvictionTargetState, request: &Value) -> Option<String> {
     if scene.pod.is_some() {
         return None;
     }
-    if let Some(other) = world.get(&PODS, &(scene.key.0.clone(), scene.name.clone())) {
+    if let Some(other) = state.get(&PODS, &(scene.key.0.clone(), scene.name.clone())) {
         let uid = other["metadata"]["uid"].as_str().unwrap_or_default();
         return Some(format!("Target pod UID mismatch: expected {}, got {uid}.", scene.key.1));
     }
-    let age = time(&request["metadata"]["creationTimestamp"]).map(|at| world.clock.wall().duration_since(at));
-    let left = APPEARANCE.saturating_sub(age.and_then(|age| Duration::try_from(age).ok()).unwrap_or_default());
+    let age = time(&request["metadata"]["creationTimestamp"]).map(|at| state.clock.wall().duration_since(at));
+    let left = POD_LOOKUP_GRACE.saturating_sub(age.and_then(|age| Duration::try_from(age).ok()).unwrap_or_default());
     if left.is_zero() {
         return Some("Target pod not found.".to_owned());
     }
-    world.after(left, Timer::Queue(Work::Leaving(scene.key.clone())));
+    state.after(left, Timer::Queue(Work::Eviction(scene.key.clone())));
     None
 }
 
 /// A forced server-side apply. Errors are ignored; the next sync retries.
 pub(super) fn apply(
-    world: &mut World,
+    state: &mut SandboxState,
     manager: &str,
     kind: &'static Kind,
     sub: Option<&str>,
@@ -329,7 +329,7 @@ pub(super) fn apply(
         name: Some(name.to_owned()),
         sub: sub.map(str::to_owned),
     };
-    let req = Ask {
+    let req = ApiRequest {
         method: http::Method::PATCH,
         target,
         query: BTreeMap::from(
@@ -340,5 +340,5 @@ pub(super) fn apply(
         agent: manager.to_owned(),
         body: Bytes::from(body.to_string()),
     };
-    let _ = writes::patch(world, &req);
+    let _ = writes::patch(state, &req);
 }

@@ -6,25 +6,25 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::evictions::{Scene, apply};
+use super::evictions::{EvictionTargetState, apply};
 use crate::sandbox::clock::Clock;
 use crate::sandbox::eviction;
 use crate::sandbox::kubelet::Timer;
 use crate::sandbox::lifecycle::EVICTOR;
 use crate::sandbox::registry::{EVICTIONS, PODS};
-use crate::sandbox::request::Ask;
+use crate::sandbox::request::ApiRequest;
 use crate::sandbox::route::Target;
-use crate::sandbox::world::{Work, World, is_deleting};
+use crate::sandbox::world::{SandboxState, Work, is_deleting};
 
 const MANAGER: &str = "imperative-eviction-responder-controller";
-const FIRST_REST: Duration = Duration::from_secs(5);
-const LONGEST_REST: Duration = Duration::from_mins(10);
+const BACKOFF_INITIAL: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_mins(10);
 const HEARTBEAT: Duration = Duration::from_mins(3);
 
 /// Runs one step if the evictor is the active responder.
-pub(super) fn sync(world: &mut World, scene: &Scene, eviction: &Value) {
+pub(super) fn sync(state: &mut SandboxState, scene: &EvictionTargetState, eviction: &Value) {
     let name = eviction["metadata"]["name"].as_str().unwrap_or_default();
-    let Some(eviction) = world.get(&EVICTIONS, &(scene.key.0.clone(), name.to_owned())) else { return };
+    let Some(eviction) = state.get(&EVICTIONS, &(scene.key.0.clone(), name.to_owned())) else { return };
     let of = |list: &str| -> Option<Value> {
         eviction["status"][list].as_array()?.iter().find(|entry| entry["name"] == EVICTOR.0).cloned()
     };
@@ -32,7 +32,7 @@ pub(super) fn sync(world: &mut World, scene: &Scene, eviction: &Value) {
     if turn["state"] != "Active" || !mine["completionTime"].is_null() {
         return;
     }
-    let now = Value::from(world.clock.stamp());
+    let now = Value::from(state.clock.stamp());
     let before = mine["message"].as_str().unwrap_or_default().to_owned();
     let pod = &scene.name;
     let message = match &scene.pod {
@@ -45,29 +45,29 @@ pub(super) fn sync(world: &mut World, scene: &Scene, eviction: &Value) {
             mine["expectedCompletionTime"] = there["metadata"]["deletionTimestamp"].clone();
             format!("{pod:?} pod has been marked for deletion and is being terminated gracefully")
         }
-        _ => match attempt(world, scene, &before) {
+        _ => match attempt(state, scene, &before) {
             Some(message) => message,
             None => before.clone(),
         },
     };
     let heartbeat = mine["heartbeatTime"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
-    let is_silent = heartbeat.is_none_or(|heartbeat| world.clock.wall() >= heartbeat + HEARTBEAT);
+    let is_silent = heartbeat.is_none_or(|heartbeat| state.clock.wall() >= heartbeat + HEARTBEAT);
     if message == before && !is_silent {
         return;
     }
     mine["heartbeatTime"] = now;
     mine["message"] = message.into();
-    world.after(HEARTBEAT, Timer::Queue(Work::Leaving(scene.key.clone())));
+    state.after(HEARTBEAT, Timer::Queue(Work::Eviction(scene.key.clone())));
     let body = json!({"metadata": {"uid": eviction["metadata"]["uid"]}, "status": {"responders": [mine]}});
-    apply(world, MANAGER, &EVICTIONS, Some("status"), (&scene.key.0, name), body);
+    apply(state, MANAGER, &EVICTIONS, Some("status"), (&scene.key.0, name), body);
 }
 
 /// Attempts the eviction once the backoff has expired, and returns the status message.
-fn attempt(world: &mut World, scene: &Scene, before: &str) -> Option<String> {
+fn attempt(state: &mut SandboxState, scene: &EvictionTargetState, before: &str) -> Option<String> {
     let count = before.split_once("(attempts=").and_then(|(_, rest)| rest.split(')').next()?.parse::<u32>().ok());
     let tries = count.unwrap_or(0);
-    if let (Some(tried), 1..) = (world.tried.get(&scene.key.1), tries) {
-        let rest = FIRST_REST.saturating_mul(1 << (tries - 1).min(10)).min(LONGEST_REST);
+    if let (Some(tried), 1..) = (state.last_evict_attempt.get(&scene.key.1), tries) {
+        let rest = BACKOFF_INITIAL.saturating_mul(1 << (tries - 1).min(10)).min(BACKOFF_MAX);
         if tried.elapsed() < rest {
             return None;
         }
@@ -81,7 +81,7 @@ fn attempt(world: &mut World, scene: &Scene, before: &str) -> Option<String> {
         name: Some(name.clone()),
         sub: Some("eviction".to_owned()),
     };
-    let req = Ask {
+    let req = ApiRequest {
         method: http::Method::POST,
         target,
         query: std::collections::BTreeMap::new(),
@@ -90,14 +90,14 @@ fn attempt(world: &mut World, scene: &Scene, before: &str) -> Option<String> {
         agent: MANAGER.to_owned(),
         body: Bytes::from(body.to_string()),
     };
-    world.tried.insert(scene.key.1.clone(), Clock::instant());
-    Some(match eviction::evict(world, &req) {
+    state.last_evict_attempt.insert(scene.key.1.clone(), Clock::instant());
+    Some(match eviction::evict(state, &req) {
         Ok(_) => format!(
             "{name:?} pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
         ),
         Err(failure) => {
-            let rest = FIRST_REST.saturating_mul(1 << tries.min(10)).min(LONGEST_REST);
-            world.after(rest, Timer::Queue(Work::Leaving(scene.key.clone())));
+            let rest = BACKOFF_INITIAL.saturating_mul(1 << tries.min(10)).min(BACKOFF_MAX);
+            state.after(rest, Timer::Queue(Work::Eviction(scene.key.clone())));
             let why = &failure.message;
             format!("{name:?} pod deletion via the /eviction subresource failed (attempts={}): {why}", tries + 1)
         }

@@ -5,39 +5,39 @@ use serde_json::{Value, json};
 use super::{create_pod, free_pod_name, name_of, number, write_status};
 use crate::sandbox::registry::JOBS;
 use crate::sandbox::storage::Key;
-use crate::sandbox::world::{World, condition, is_deleting};
+use crate::sandbox::world::{SandboxState, condition, is_deleting};
 
 const OWNER: &str = "batch.kubernetes.io/controller-uid";
 
-pub(super) fn sync(world: &mut World, key: &Key) {
-    let Some(job) = world.get(&JOBS, key).filter(|job| !is_deleting(job)) else { return };
+pub(super) fn sync(state: &mut SandboxState, key: &Key) {
+    let Some(job) = state.get(&JOBS, key).filter(|job| !is_deleting(job)) else { return };
     let uid = job["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
     if job["spec"]["selector"].is_null() {
-        world.update(&JOBS, key, |job| select(job, &uid));
+        state.update(&JOBS, key, |job| select(job, &uid));
         return;
     }
     if condition(&job, "Failed").is_some() {
         return;
     }
-    let alive = world.tally(&uid).alive;
+    let alive = state.pod_counts(&uid).alive;
     let gone = number(&job["status"]["active"], 0).saturating_sub(alive);
     let failed = number(&job["status"]["failed"], 0) + gone;
     let mut status = json!({"startTime": job["metadata"]["creationTimestamp"]});
     if failed > number(&job["spec"]["backoffLimit"], 6) {
         status["conditions"] = json!([{"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded",
-            "message": "Job has reached the specified backoff limit", "lastTransitionTime": world.clock.stamp()}]);
+            "message": "Job has reached the specified backoff limit", "lastTransitionTime": state.clock.stamp()}]);
     } else {
         for _ in alive..number(&job["spec"]["parallelism"], 1) {
-            let name = free_pod_name(world, &job);
+            let name = free_pod_name(state, &job);
             // A rejected pod is retried on the next sync.
-            let _ = create_pod(world, &JOBS, &job, &name, |_| {});
+            let _ = create_pod(state, &JOBS, &job, &name, |_| {});
         }
-        status["active"] = world.tally(&uid).alive.into();
+        status["active"] = state.pod_counts(&uid).alive.into();
     }
     if failed > 0 {
         status["failed"] = failed.into();
     }
-    write_status(world, &JOBS, key, status);
+    write_status(state, &JOBS, key, status);
 }
 
 /// Generates the selector and labels, as the API server does for a new Job.

@@ -17,23 +17,23 @@ use serde_json::{Value, json};
 use super::registry::{Kind, PODS};
 use super::scheduler;
 use super::storage::Key;
-use super::world::{Work, World};
+use super::world::{SandboxState, Work};
 
 /// Reconciles one work item.
-pub(super) fn run(world: &mut World, work: Work) {
+pub(super) fn run(state: &mut SandboxState, work: Work) {
     match work {
-        Work::Deployment(key) => deployment::sync(world, &key),
-        Work::ReplicaSet(key) => replicaset::sync(world, &key),
-        Work::StatefulSet(key) => statefulset::sync(world, &key),
-        Work::DaemonSet(key) => daemonset::sync(world, &key),
-        Work::Job(key) => job::sync(world, &key),
-        Work::Rollout(key) => argo::sync(world, &key),
-        Work::Budget(key) => budget::sync(world, &key),
-        Work::Schedule(key) => scheduler::schedule(world, &key),
-        Work::Pod(key) => super::kubelet::read(world, &key),
-        Work::Leaving(key) => evictions::sync(world, &key),
-        Work::Collect(uid) => garbage::collect(world, &uid),
-        Work::Namespace(name) => garbage::empty_namespace(world, &name),
+        Work::Deployment(key) => deployment::sync(state, &key),
+        Work::ReplicaSet(key) => replicaset::sync(state, &key),
+        Work::StatefulSet(key) => statefulset::sync(state, &key),
+        Work::DaemonSet(key) => daemonset::sync(state, &key),
+        Work::Job(key) => job::sync(state, &key),
+        Work::Rollout(key) => argo::sync(state, &key),
+        Work::Budget(key) => budget::sync(state, &key),
+        Work::Schedule(key) => scheduler::schedule(state, &key),
+        Work::Pod(key) => super::kubelet::sync_pod(state, &key),
+        Work::Eviction(key) => evictions::sync(state, &key),
+        Work::Collect(uid) => garbage::collect(state, &uid),
+        Work::Namespace(name) => garbage::empty_namespace(state, &name),
     }
 }
 
@@ -42,8 +42,8 @@ use self::pods::{create_pod, delete_pod, dependent_pods};
 mod pods {
     //! Pod creation and deletion for controllers.
 
-    use super::{Key, Kind, PODS, Value, World, json};
-    use crate::sandbox::answer::Failure;
+    use super::{Key, Kind, PODS, SandboxState, Value, json};
+    use crate::sandbox::answer::StatusError;
     use crate::sandbox::{admission, defaults};
 
     /// A controller owner reference.
@@ -54,18 +54,18 @@ mod pods {
 
     /// Creates a pod from a controller's template. `adjust` can modify it before admission.
     pub(in crate::sandbox) fn create_pod(
-        world: &mut World,
+        state: &mut SandboxState,
         kind: &'static Kind,
         owner: &Value,
         name: &str,
         adjust: impl FnOnce(&mut Value),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StatusError> {
         let namespace = owner["metadata"]["namespace"].as_str().unwrap_or_default();
-        if world.store.get(PODS.id, namespace, name).is_some() {
-            return Err(Failure::already_exists(&PODS, name));
+        if state.store.get(PODS.id, namespace, name).is_some() {
+            return Err(StatusError::already_exists(&PODS, name));
         }
         let template = &owner["spec"]["template"];
-        let mut metadata = world.metadata(namespace, name);
+        let mut metadata = state.metadata(namespace, name);
         for field in ["labels", "annotations", "finalizers"] {
             if let Some(value) = template["metadata"].get(field).filter(|v| !v.is_null()) {
                 metadata[field] = value.clone();
@@ -75,23 +75,23 @@ mod pods {
         metadata["ownerReferences"] = json!([owner_reference(kind, owner)]);
         let mut pod = json!({"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]});
         adjust(&mut pod);
-        admission::mutate_pod(world, &mut pod)?;
+        admission::mutate_pod(state, &mut pod)?;
         defaults::pod(&mut pod);
-        admission::check_new_pod(world, &pod)?;
-        world.put(&PODS, pod);
+        admission::check_new_pod(state, &pod)?;
+        state.put(&PODS, pod);
         Ok(())
     }
 
     /// Deletes a pod gracefully.
-    pub(in crate::sandbox) fn delete_pod(world: &mut World, key: &Key) {
-        crate::sandbox::deletes::pod_gracefully(world, key, None);
+    pub(in crate::sandbox) fn delete_pod(state: &mut SandboxState, key: &Key) {
+        crate::sandbox::deletes::pod_gracefully(state, key, None);
     }
 
     /// A controller's pods that are neither terminating nor terminated.
-    pub(in crate::sandbox) fn dependent_pods(world: &World, owner: &Value) -> Vec<std::sync::Arc<Value>> {
+    pub(in crate::sandbox) fn dependent_pods(state: &SandboxState, owner: &Value) -> Vec<std::sync::Arc<Value>> {
         let uid = owner["metadata"]["uid"].as_str().unwrap_or_default();
-        let keys = world.dependents(uid, PODS.id);
-        let pods = keys.iter().filter_map(|key| world.get(&PODS, key));
+        let keys = state.dependents(uid, PODS.id);
+        let pods = keys.iter().filter_map(|key| state.get(&PODS, key));
         pods.filter(|pod| crate::sandbox::world::health(pod).alive).collect()
     }
 }
@@ -101,7 +101,7 @@ fn number(value: &Value, otherwise: usize) -> usize {
 }
 
 /// Resolves an integer or a percentage of `whole`.
-fn share(value: &Value, whole: usize, round_up: bool) -> Option<usize> {
+fn int_or_percent(value: &Value, whole: usize, round_up: bool) -> Option<usize> {
     if let Some(n) = value.as_u64() {
         return usize::try_from(n).ok();
     }
@@ -118,16 +118,16 @@ fn workload_condition(old: &Value, now: &str, kind: &str, status: &str, reason: 
 }
 
 /// Writes the status of a workload if it differs.
-fn write_status(world: &mut World, kind: &'static Kind, key: &Key, status: Value) {
-    world.update(kind, key, |object| object["status"] = status);
+fn write_status(state: &mut SandboxState, kind: &'static Kind, key: &Key, status: Value) {
+    state.update(kind, key, |object| object["status"] = status);
 }
 
 /// An unused generated pod name. Five-character suffixes do collide among 10,000 pods.
-fn free_pod_name(world: &mut World, owner: &Value) -> String {
+fn free_pod_name(state: &mut SandboxState, owner: &Value) -> String {
     let namespace = owner["metadata"]["namespace"].as_str().unwrap_or_default();
     loop {
-        let name = format!("{}-{}", name_of(owner), world.ids.suffix());
-        if world.store.get(PODS.id, namespace, &name).is_none() {
+        let name = format!("{}-{}", name_of(owner), state.ids.suffix());
+        if state.store.get(PODS.id, namespace, &name).is_none() {
             return name;
         }
     }

@@ -8,17 +8,17 @@ use super::templates::{self, REVISION_HASH};
 use super::{create_pod, delete_pod, name_of, number, write_status};
 use crate::sandbox::registry::{PODS, REVISIONS, STATEFUL_SETS};
 use crate::sandbox::storage::Key;
-use crate::sandbox::world::{World, health, is_deleting};
+use crate::sandbox::world::{SandboxState, health, is_deleting};
 
-pub(super) fn sync(world: &mut World, key: &Key) {
-    let Some(set) = world.get(&STATEFUL_SETS, key).filter(|s| !is_deleting(s)) else { return };
+pub(super) fn sync(state: &mut SandboxState, key: &Key) {
+    let Some(set) = state.get(&STATEFUL_SETS, key).filter(|s| !is_deleting(s)) else { return };
     let wanted = number(&set["spec"]["replicas"], 1);
-    let revisions = Revisions::of(world, &set);
-    let settled = fill(world, &set, wanted, &revisions);
-    if settled && shrink(world, &set, wanted) && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
-        replace_one(world, &set, wanted, &revisions);
+    let revisions = Revisions::of(state, &set);
+    let settled = fill(state, &set, wanted, &revisions);
+    if settled && shrink(state, &set, wanted) && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
+        replace_one(state, &set, wanted, &revisions);
     }
-    status(world, key, &set, wanted, &revisions);
+    status(state, key, &set, wanted, &revisions);
 }
 
 /// The current and update `ControllerRevision`s.
@@ -28,12 +28,12 @@ struct Revisions {
 }
 
 impl Revisions {
-    fn of(world: &mut World, set: &Value) -> Self {
-        let update = templates::newest_revision(world, &STATEFUL_SETS, set);
+    fn of(state: &mut SandboxState, set: &Value) -> Self {
+        let update = templates::newest_revision(state, &STATEFUL_SETS, set);
         let current = set["status"]["currentRevision"].as_str();
         let current = current.and_then(|name| {
             let namespace = set["metadata"]["namespace"].as_str()?;
-            world.get(&REVISIONS, &(namespace.to_owned(), name.to_owned()))
+            state.get(&REVISIONS, &(namespace.to_owned(), name.to_owned()))
         });
         Self { current: current.unwrap_or_else(|| update.clone()), update }
     }
@@ -50,19 +50,19 @@ fn pod_key(set: &Value, ordinal: usize) -> Key {
 }
 
 /// Creates missing pods. Returns whether every ordinal exists and is ready.
-fn fill(world: &mut World, set: &Value, wanted: usize, revisions: &Revisions) -> bool {
+fn fill(state: &mut SandboxState, set: &Value, wanted: usize, revisions: &Revisions) -> bool {
     let parallel = set["spec"]["podManagementPolicy"] == "Parallel";
     let mut settled = true;
     for ordinal in 0..wanted {
         let key = pod_key(set, ordinal);
-        match world.get(&PODS, &key) {
+        match state.get(&PODS, &key) {
             Some(pod) if health(&pod).alive && health(&pod).ready => continue,
             Some(_) => {}
             None => {
                 let name = key.1.clone();
                 let revision = if ordinal < partition(set) { &revisions.current } else { &revisions.update };
                 // A rejected pod is retried on the next sync.
-                let _ = create_pod(world, &STATEFUL_SETS, &templates::at_revision(set, revision), &name, |pod| {
+                let _ = create_pod(state, &STATEFUL_SETS, &templates::at_revision(set, revision), &name, |pod| {
                     let labels = &mut pod["metadata"]["labels"];
                     labels[REVISION_HASH] = name_of(revision).into();
                     labels["statefulset.kubernetes.io/pod-name"] = name.clone().into();
@@ -80,25 +80,25 @@ fn fill(world: &mut World, set: &Value, wanted: usize, revisions: &Revisions) ->
 }
 
 /// Deletes the highest surplus ordinal. Returns whether there were none.
-fn shrink(world: &mut World, set: &Value, wanted: usize) -> bool {
+fn shrink(state: &mut SandboxState, set: &Value, wanted: usize) -> bool {
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
-    let surplus = world.dependents(uid, PODS.id).into_iter().filter_map(|key| {
+    let surplus = state.dependents(uid, PODS.id).into_iter().filter_map(|key| {
         let ordinal: usize = key.1.rsplit_once('-')?.1.parse().ok()?;
         (ordinal >= wanted).then_some((ordinal, key))
     });
     let Some((_, key)) = surplus.max() else { return true };
-    if world.get(&PODS, &key).is_some_and(|pod| health(&pod).alive) {
-        delete_pod(world, &key);
+    if state.get(&PODS, &key).is_some_and(|pod| health(&pod).alive) {
+        delete_pod(state, &key);
     }
     false
 }
 
-fn replace_one(world: &mut World, set: &Value, wanted: usize, revisions: &Revisions) {
+fn replace_one(state: &mut SandboxState, set: &Value, wanted: usize, revisions: &Revisions) {
     for ordinal in (partition(set)..wanted).rev() {
         let key = pod_key(set, ordinal);
-        let Some(pod) = world.get(&PODS, &key) else { return };
+        let Some(pod) = state.get(&PODS, &key) else { return };
         if !is_of(&pod, &revisions.update) {
-            delete_pod(world, &key);
+            delete_pod(state, &key);
             return;
         }
     }
@@ -108,11 +108,11 @@ fn is_of(pod: &Value, revision: &Value) -> bool {
     pod["metadata"]["labels"][REVISION_HASH] == revision["metadata"]["name"]
 }
 
-fn status(world: &mut World, key: &Key, set: &Value, wanted: usize, revisions: &Revisions) {
+fn status(state: &mut SandboxState, key: &Key, set: &Value, wanted: usize, revisions: &Revisions) {
     let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
     let (mut replicas, mut ready, mut current, mut updated) = (0, 0, 0, 0);
-    for key in world.dependents(uid, PODS.id) {
-        let Some(pod) = world.get(&PODS, &key) else { continue };
+    for key in state.dependents(uid, PODS.id) {
+        let Some(pod) = state.get(&PODS, &key) else { continue };
         let health = health(&pod);
         replicas += 1;
         ready += usize::from(health.alive && health.ready);
@@ -126,5 +126,5 @@ fn status(world: &mut World, key: &Key, set: &Value, wanted: usize, revisions: &
         "readyReplicas": ready, "availableReplicas": ready, "updatedReplicas": updated,
         "currentReplicas": if is_done { updated } else { current }, "currentRevision": name_of(current_revision),
         "updateRevision": name_of(&revisions.update), "collisionCount": 0});
-    write_status(world, &STATEFUL_SETS, key, status);
+    write_status(state, &STATEFUL_SETS, key, status);
 }

@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 
 use super::name_of;
 use super::pods::owner_reference;
-use crate::sandbox::clock::{fnv, word};
+use crate::sandbox::clock::{encode_name, fnv};
 use crate::sandbox::quantity;
 use crate::sandbox::registry::{Kind, REVISIONS};
-use crate::sandbox::world::World;
+use crate::sandbox::world::SandboxState;
 
 /// The label that a Deployment adds to the templates of its ReplicaSets.
 pub(super) const TEMPLATE_HASH: &str = "pod-template-hash";
@@ -60,14 +60,14 @@ fn is_empty(value: &Value) -> bool {
 /// The template hash, salted with the collision count.
 pub(super) fn hash(template: &Value, collisions: u64) -> String {
     let salt = if collisions == 0 { String::new() } else { collisions.to_string() };
-    word(fnv(&format!("{template}{salt}")), 10)
+    encode_name(fnv(&format!("{template}{salt}")), 10)
 }
 
 /// The revision of the current template. It gets the highest number, even when an earlier template is restored.
-pub(super) fn newest_revision(world: &mut World, kind: &'static Kind, owner: &Value) -> Arc<Value> {
+pub(super) fn newest_revision(state: &mut SandboxState, kind: &'static Kind, owner: &Value) -> Arc<Value> {
     let uid = owner["metadata"]["uid"].as_str().unwrap_or_default();
-    let keys = world.dependents(uid, REVISIONS.id);
-    let all: Vec<Arc<Value>> = keys.iter().filter_map(|key| world.get(&REVISIONS, key)).collect();
+    let keys = state.dependents(uid, REVISIONS.id);
+    let all: Vec<Arc<Value>> = keys.iter().filter_map(|key| state.get(&REVISIONS, key)).collect();
     let number = |revision: &Value| revision["revision"].as_u64().unwrap_or(0);
     let highest = all.iter().map(|revision| number(revision)).max().unwrap_or(0);
     let mut template = owner["spec"]["template"].clone();
@@ -77,21 +77,21 @@ pub(super) fn newest_revision(world: &mut World, kind: &'static Kind, owner: &Va
     let same = all.into_iter().filter(|revision| revision["data"] == data).max_by_key(|revision| number(revision));
     let key = (text(&owner["metadata"]["namespace"]), format!("{}-{hash}", name_of(owner)));
     // Reuse a revision left by a deleted workload of the same name.
-    if let Some(known) = same.or_else(|| world.get(&REVISIONS, &key)) {
+    if let Some(known) = same.or_else(|| state.get(&REVISIONS, &key)) {
         if number(&known) >= highest {
             return known;
         }
         let key = crate::sandbox::world::key_of(&known);
-        return world.update(&REVISIONS, &key, |one| one["revision"] = (highest + 1).into()).unwrap_or(known);
+        return state.update(&REVISIONS, &key, |one| one["revision"] = (highest + 1).into()).unwrap_or(known);
     }
-    let mut metadata = world.metadata(&key.0, &key.1);
+    let mut metadata = state.metadata(&key.0, &key.1);
     metadata["labels"] = owner["spec"]["template"]["metadata"]["labels"].clone();
     let label = if kind.plural == "daemonsets" { REVISION_HASH } else { "controller.kubernetes.io/hash" };
     metadata["labels"][label] = hash.into();
     metadata["ownerReferences"] = json!([owner_reference(kind, owner)]);
     let revision = json!({"kind": "ControllerRevision", "apiVersion": "apps/v1", "metadata": metadata, "data": data,
         "revision": highest + 1});
-    world.put(&REVISIONS, revision)
+    state.put(&REVISIONS, revision)
 }
 
 /// The workload with the template of `revision`.

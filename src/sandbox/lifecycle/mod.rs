@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 pub(super) use self::status::in_order;
-use super::answer::{Cause, Failure};
+use super::answer::{Cause, StatusError};
 use super::registry::{EVICTION_REQUESTS, EVICTIONS, Kind};
 
 /// Name and priority of the built-in responder.
@@ -19,7 +19,7 @@ pub(super) fn owns(kind: &Kind) -> bool {
 }
 
 /// Drops `evictionResponders`, as a server without this API does.
-pub(super) fn forget_responders(kind: &Kind, object: &mut Value) {
+pub(super) fn drop_responders(kind: &Kind, object: &mut Value) {
     let spec = if kind.plural == "pods" { object.get_mut("spec") } else { object.pointer_mut("/spec/template/spec") };
     spec.and_then(Value::as_object_mut).map(|spec| spec.remove("evictionResponders"));
 }
@@ -31,7 +31,7 @@ pub(super) fn check(
     old: Option<&Value>,
     new: &Value,
     now: Timestamp,
-) -> Result<(), Failure> {
+) -> Result<(), StatusError> {
     if !owns(kind) {
         return Ok(());
     }
@@ -40,11 +40,11 @@ pub(super) fn check(
             status::of_eviction(&old["status"], &new["status"], now)
         }
         (Some("status"), Some(old)) => status::of_request(&old["status"], &new["status"]),
-        (_, Some(old)) => unchanged(kind, &old["spec"], &new["spec"]),
+        (_, Some(old)) => check_spec_update(kind, &old["spec"], &new["spec"]),
         (_, None) => spec(kind, &new["spec"]),
     };
     let name = new["metadata"]["name"].as_str().unwrap_or_default();
-    if causes.is_empty() { Ok(()) } else { Err(Failure::invalid(kind.group, kind.kind, name, &causes)) }
+    if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid(kind.group, kind.kind, name, &causes)) }
 }
 
 /// Truncates a status's timestamps to seconds, as they are stored.
@@ -64,7 +64,7 @@ pub(super) fn whole_seconds(status: &mut Value) {
     }
 }
 
-fn unchanged(kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
+fn check_spec_update(kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
     let fixed: &[&str] = if kind.id == EVICTION_REQUESTS.id { &["target", "requester"] } else { &["target"] };
     let mut causes: Vec<Cause> = fixed
         .iter()
@@ -98,14 +98,14 @@ fn spec(kind: &Kind, spec: &Value) -> Vec<Cause> {
         causes.push(Cause::invalid("spec.target", "", "must specify one of: `pod`"));
     }
     if kind.id == EVICTION_REQUESTS.id {
-        causes.extend(foreign_name("spec.requester", &spec["requester"]));
+        causes.extend(check_third_party_name("spec.requester", &spec["requester"]));
         causes.extend(one_of("spec.intent", &spec["intent"], &["Eviction", "Withdrawn"]));
     }
     causes
 }
 
 /// Validates a pod spec's `evictionResponders`.
-pub(super) fn responders_of_a_pod(spec: &Value, path: &str) -> Vec<Cause> {
+pub(super) fn check_pod_responders(spec: &Value, path: &str) -> Vec<Cause> {
     let Some(list) = spec["evictionResponders"].as_array() else { return Vec::new() };
     let path = format!("{path}.evictionResponders");
     if list.len() > 10 {
@@ -119,7 +119,7 @@ pub(super) fn responders_of_a_pod(spec: &Value, path: &str) -> Vec<Cause> {
             let message = format!("Duplicate value: {responder}");
             causes.push(Cause { reason: "FieldValueDuplicate", message, field: at.clone() });
         }
-        causes.extend(foreign_name(&format!("{at}.name"), &responder["name"]));
+        causes.extend(check_third_party_name(&format!("{at}.name"), &responder["name"]));
         let field = format!("{at}.priority");
         match responder["priority"].as_i64() {
             None => causes.push(Cause::required(field, "")),
@@ -141,7 +141,7 @@ const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower ca
     '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 
 /// Validates a third-party requester or responder name: `DOMAIN/KEY`.
-fn foreign_name(field: &str, name: &Value) -> Option<Cause> {
+fn check_third_party_name(field: &str, name: &Value) -> Option<Cause> {
     let Some(name) = text(name) else { return Some(Cause::required(field, "")) };
     let why = match name.split_once('/') {
         None => "must include a prefix (e.g. 'example.com/key')".to_owned(),

@@ -11,13 +11,13 @@ use super::{EVICTOR, RESERVED_PRIORITY, invalid, one_of, text};
 use crate::sandbox::answer::Cause;
 
 /// The heartbeat deadline.
-const SILENCE: Duration = Duration::from_mins(20);
+const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 /// Allowed clock skew.
 const SKEW: Duration = Duration::from_secs(30);
 /// Upper bound of `expectedCompletionTime`, from now.
-const FURTHEST: Duration = Duration::from_hours(24 * 365 * 10);
+const MAX_EXPECTED_DURATION: Duration = Duration::from_hours(24 * 365 * 10);
 const STATES: [&str; 5] = ["Active", "Canceled", "Completed", "Inactive", "Interrupted"];
-const OVER: [&str; 3] = ["Canceled", "Completed", "Interrupted"];
+const FINAL_STATES: [&str; 3] = ["Canceled", "Completed", "Interrupted"];
 
 pub(super) fn of_request(old: &Value, new: &Value) -> Vec<Cause> {
     let mut causes = generation(old, new);
@@ -107,26 +107,26 @@ pub(in crate::sandbox) fn in_order(responders: &[Value]) -> Vec<&Value> {
 }
 
 /// The responder states before a write, and how the write changes them.
-struct Turns<'a> {
+struct ResponderTransition<'a> {
     before: Vec<&'a Value>,
     active: Option<usize>,
     left: bool,
     over: bool,
 }
 
-impl Turns<'_> {
+impl ResponderTransition<'_> {
     /// The states that a responder may have after this write, and why.
     fn allowed(&self, index: usize) -> (Vec<&str>, &'static str) {
         let state = |at: usize| self.before.get(at).and_then(|r| r["state"].as_str()).unwrap_or_default();
-        let all_done = self.before.last().is_some_and(|last| OVER.iter().any(|state| last["state"] == *state));
+        let all_done = self.before.last().is_some_and(|last| FINAL_STATES.iter().any(|state| last["state"] == *state));
         let settled = !self.before.is_empty() && self.active.is_none() && (self.over || all_done);
         let next = self.before.is_empty() && index == 0 || self.left && self.active.map(|a| a + 1) == Some(index);
         if settled || self.active.is_some_and(|active| index < active) {
             (vec![state(index)], "final state is immutable")
         } else if self.active == Some(index) && self.left {
-            (OVER.to_vec(), "this responder must reach a final state")
+            (FINAL_STATES.to_vec(), "this responder must reach a final state")
         } else if self.active == Some(index) && self.over {
-            (OVER.to_vec(), "the eviction request has finished processing")
+            (FINAL_STATES.to_vec(), "the eviction request has finished processing")
         } else if self.active == Some(index) {
             (vec!["Active"], "the eviction request stays active")
         } else if next && self.over {
@@ -157,7 +157,7 @@ fn targets(old: &Value, new: &Value, over: bool, now: Timestamp) -> Vec<Cause> {
     let (sorted, before) = (in_order(after), in_order(before));
     let active = before.iter().position(|r| r["state"] == "Active");
     let left = active.is_some_and(|active| sorted.get(active).is_some_and(|r| r["state"] != "Active"));
-    let turns = Turns { before, active, left, over };
+    let turns = ResponderTransition { before, active, left, over };
     let mut causes = Vec::new();
     for (turn, responder) in sorted.into_iter().enumerate() {
         let place = after.iter().position(|r| r["name"] == responder["name"]).unwrap_or(turn);
@@ -198,7 +198,7 @@ fn target(
     }
     let done = time(report, "completionTime");
     let seen = time(report, "startTime").map(|start| time(report, "heartbeatTime").unwrap_or(start));
-    if state != "Active" && done.is_none() && !over && seen.is_some_and(|seen| now < seen + SILENCE - SKEW) {
+    if state != "Active" && done.is_none() && !over && seen.is_some_and(|seen| now < seen + HEARTBEAT_DEADLINE - SKEW) {
         let detail = "must stay Active because the responder is in progress and it should report \
             status.responders.heartbeatTime or status.responders.completionTime";
         causes.push(Cause::forbidden(field.clone(), detail));
@@ -268,7 +268,9 @@ fn times(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Ve
             ("heartbeatTime", _) if before.is_some_and(|before| after < before) => "cannot be decreased".to_owned(),
             (_, Some(start)) if after < start => format!("must occur after {at}.startTime"),
             ("expectedCompletionTime", _) if after < now - SKEW => "cannot be set to the past time".to_owned(),
-            ("expectedCompletionTime", _) if after > now + FURTHEST => "must complete within 10 years".to_owned(),
+            ("expectedCompletionTime", _) if after > now + MAX_EXPECTED_DURATION => {
+                "must complete within 10 years".to_owned()
+            }
             ("expectedCompletionTime", _) => continue,
             _ if is_near(after) => continue,
             _ => "must be set to the present time".to_owned(),

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kapr::sandbox::{Failure, Fault, Phase, Seen};
+use kapr::sandbox::{Fault, LoggedRequest, Phase, StatusError};
 use rstest::rstest;
 use serde_json::json;
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 const ROLLOUT: [&str; 6] = ["rollout", "deploy/web", "-n", "shop", "--yes", "--set=app=requests.cpu=150m"];
 const WEBHOOK: &str = "admission webhook \"team.example.com\" denied the request: label team is required";
@@ -15,15 +15,15 @@ const QUOTA: &str = "configmaps \"kapr-deployment-web\" is forbidden: exceeded q
 const SILENT: &str = "Internal error occurred: failed calling webhook \"team.example.com\": failed to call webhook: the server is currently unable to handle the request";
 
 /// The Status of Kubernetes 1.37, where a webhook's rejection has no reason.
-fn failure(code: u16, reason: &str, message: &str) -> Failure {
-    Failure { details: json!({"name": "kapr-deployment-web"}), ..Failure::new(code, reason, message) }
+fn failure(code: u16, reason: &str, message: &str) -> StatusError {
+    StatusError { details: json!({"name": "kapr-deployment-web"}), ..StatusError::new(code, reason, message) }
 }
 
 /// Rejects writes to paths with this suffix.
-fn refuse(cluster: &Cluster, end: &'static str, failure: Failure) {
-    cluster.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+fn refuse(cluster: &Cluster, end: &'static str, failure: StatusError) {
+    cluster.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
         let is_meant = phase == Phase::Before && seen.method != "GET" && seen.path.ends_with(end);
-        if is_meant { Fault::Answer(failure.clone()) } else { Fault::None }
+        if is_meant { Fault::Error(failure.clone()) } else { Fault::None }
     })));
 }
 
@@ -34,7 +34,7 @@ fn writes(cluster: &Cluster, end: &str) -> usize {
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/leases")] end: &'static str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     for (code, reason, words) in [
         (400, "", WEBHOOK),
@@ -63,7 +63,7 @@ async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_resize_fails_preflight() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     for code in [400, 403, 409, 429, 500] {
         refuse(&cluster, "/resize", failure(code, "", WEBHOOK));
@@ -72,14 +72,14 @@ async fn a_rejected_resize_fails_preflight() {
     refuse(&cluster, "/resize", failure(500, "InternalError", SILENT));
     desk.run(&ROLLOUT).refused(7, &["failed calling webhook \"team.example.com\""]);
     cluster.sandbox.intercept(None);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 /// A webhook returns 429 to request a retry, for example while it migrates a virtual machine.
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_eviction_shows_the_message(#[values("api", "drive")] mode: &str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let pod = format!("pod/{}", cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap());
     let mode = format!("--mode={mode}");
@@ -100,11 +100,11 @@ async fn a_rejected_eviction_shows_the_message(#[values("api", "drive")] mode: &
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_is_retried_after_429() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let refusal = std::sync::Mutex::new(Some(failure(429, "TooManyRequests", "Too many requests")));
     cluster.sandbox.intercept(Some(Arc::new(move |_, seen| {
-        refusal.lock().unwrap().take_if(|_| seen.path.ends_with("/resize")).map_or(Fault::None, Fault::Answer)
+        refusal.lock().unwrap().take_if(|_| seen.path.ends_with("/resize")).map_or(Fault::None, Fault::Error)
     })));
     let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     assert_eq!(planned.code, Some(0), "{planned:?}");

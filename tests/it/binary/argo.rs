@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 
 const PATH: &str = "/apis/argoproj.io/v1alpha1/namespaces/shop/rollouts/web";
 
@@ -14,7 +14,7 @@ fn as_rollout(manifest: &str) -> String {
     manifest.replace("apiVersion: apps/v1\nkind: Deployment", kind).replace("spec:\n  replicas: 3", steps)
 }
 
-async fn cluster(desk: &Desk) -> Cluster {
+async fn cluster(desk: &TestDir) -> Cluster {
     Cluster::with(desk, as_rollout).await
 }
 
@@ -29,7 +29,7 @@ fn pods(cluster: &Cluster) -> BTreeMap<String, String> {
     view.list("pods", "shop").into_iter().map(|pod| (text(&pod["metadata"]["uid"]), cpu(pod))).collect()
 }
 
-fn run(desk: &Desk, args: &[&str]) -> Ended {
+fn run(desk: &TestDir, args: &[&str]) -> CommandOutput {
     desk.run(&[args, &["rollout/web", "-n", "shop"]].concat())
 }
 
@@ -37,7 +37,7 @@ const QUICK: [&str; 5] = ["rollout", "--yes", "--steps=1,100%", "--pause=0s", "-
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollout_is_resized_adopted_and_rolled_back() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = cluster(&desk).await;
     let before = pods(&cluster);
     let assert_settled = |cpu: &str| {
@@ -61,27 +61,27 @@ async fn a_rollout_is_resized_adopted_and_rolled_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_is_refused_during_an_update() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = cluster(&desk).await;
     let body = json!({"spec": {"template": {"metadata": {"annotations": {"news": "yes"}}}}});
     cluster.sandbox.request("PATCH", PATH, "application/merge-patch+json", body.to_string().into()).await.unwrap();
-    let has_canary = |view: &kapr::sandbox::View| view.list("replicasets", "shop").len() == 2;
+    let has_canary = |view: &kapr::sandbox::ClusterSnapshot| view.list("replicasets", "shop").len() == 2;
     cluster.sandbox.wait_until(std::time::Duration::from_secs(30), has_canary).await.unwrap();
     let refused = run(&desk, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat());
     refused.refused(7, &["rollout/web is in the middle of an update", "kubectl argo rollouts get rollout web -n shop"]);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsupported_options_name_the_alternative() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = cluster(&desk).await;
     let set = "--set=app=requests.cpu=150m";
     run(&desk, &[&QUICK[..], &[set, "--persist=pods"]].concat()).refused(7, &["--persist=adopt puts the values"]);
     run(&desk, &["export", set]).refused(2, &["would replace all containers of rollout/web", "--format=json6902"]);
     let patch = run(&desk, &["export", set, "--format=json6902"]);
     assert!(patch.stdout.contains("/spec/template/spec/containers/0/resources/requests/cpu"), "{}", patch.stdout);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 async fn patch(cluster: &Cluster, path: &str, value: Value) {
@@ -89,13 +89,13 @@ async fn patch(cluster: &Cluster, path: &str, value: Value) {
     cluster.sandbox.request("PATCH", PATH, "application/json-patch+json", body.into()).await.unwrap();
 }
 
-fn adopt(desk: &Desk) -> Ended {
+fn adopt(desk: &TestDir) -> CommandOutput {
     run(desk, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt"]].concat())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_manifest_restores_the_old_values() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = cluster(&desk).await;
     let old = cluster.sandbox.view().get("rollouts", "shop", "web").unwrap()["spec"]["template"].clone();
     let adopted = adopt(&desk);
@@ -103,7 +103,7 @@ async fn the_old_manifest_restores_the_old_values() {
     assert!(!run(&desk, &["status"]).stdout.contains("stale"));
     patch(&cluster, "/spec/strategy", json!({"canary": {}})).await;
     patch(&cluster, "/spec/template", old).await;
-    let is_restored = |view: &kapr::sandbox::View| {
+    let is_restored = |view: &kapr::sandbox::ClusterSnapshot| {
         let pods = view.list("pods", "shop");
         pods.len() == 3 && pods.iter().all(|pod| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "100m")
     };
@@ -112,7 +112,7 @@ async fn the_old_manifest_restores_the_old_values() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_warns_about_a_stale_hash() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = cluster(&desk).await;
     assert_eq!(adopt(&desk).code, Some(0));
     let reset = json!({"status": {"collisionCount": null}}).to_string();
@@ -129,7 +129,7 @@ async fn status_warns_about_a_stale_hash() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn numbers_and_empty_values_in_the_template_keep_the_pods() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::with(&desk, |manifest| {
         as_rollout(manifest).replace("limits: {memory: 128Mi}}", "limits: {cpu: '1'}}\n        env: [{name: PROXY}]")
     })
@@ -145,16 +145,16 @@ async fn numbers_and_empty_values_in_the_template_keep_the_pods() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blue_green_is_refused_before_any_write() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = cluster(&desk).await;
     patch(&cluster, "/spec/strategy", json!({"blueGreen": {"activeService": "web"}})).await;
     adopt(&desk).refused(7, &["is not a canary Rollout"]);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holding_warns_that_scaling_stops() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = cluster(&desk).await;
     assert_eq!(run(&desk, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat()).code, Some(0));
     let asked = run(&desk, &["adopt", "--hold"]);

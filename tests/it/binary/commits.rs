@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 
 const WORKLOADS: usize = 20;
 
@@ -27,7 +27,7 @@ struct Tree {
 }
 
 impl Tree {
-    fn new(desk: &Desk, name: &str, files: &[(&str, &str)]) -> Self {
+    fn new(desk: &TestDir, name: &str, files: &[(&str, &str)]) -> Self {
         let tree = Self { root: desk.dir.path().join(name) };
         std::fs::create_dir(&tree.root).unwrap();
         tree.git(&["init", "--quiet", "--initial-branch=main"]);
@@ -49,7 +49,7 @@ impl Tree {
         std::fs::read_to_string(self.root.join(file)).unwrap()
     }
 
-    fn try_git(&self, args: &[&str]) -> Ended {
+    fn try_git(&self, args: &[&str]) -> CommandOutput {
         Command::new("git").current_dir(&self.root).envs(GIT).args(args).output().unwrap().into()
     }
 
@@ -70,7 +70,7 @@ impl Tree {
     }
 }
 
-fn commit(desk: &Desk, tree: &Path, args: &[&str]) -> Ended {
+fn commit(desk: &TestDir, tree: &Path, args: &[&str]) -> CommandOutput {
     let repo = tree.to_str().unwrap();
     desk.command(&[&["commit", "-n", "shop", "--repo", repo], args].concat()).envs(GIT).output().unwrap().into()
 }
@@ -95,7 +95,7 @@ fn documents(text: &str) -> (Vec<Value>, Vec<Value>) {
 }
 
 /// Validates 150m of CPU for every deployment.
-async fn validated(desk: &Desk, names: &[String]) -> Cluster {
+async fn validated(desk: &TestDir, names: &[String]) -> Cluster {
     let cluster = Cluster::start(desk).await;
     let manifests = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
     cluster.sandbox.apply_yaml(&manifests).await.unwrap();
@@ -120,7 +120,7 @@ async fn validated(desk: &Desk, names: &[String]) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn twenty_workloads_are_twenty_commits_that_revert_alone() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let names = (0..WORKLOADS).map(|n| format!("shop-{n}")).collect::<Vec<_>>();
     let _cluster = validated(&desk, &names).await;
     let single = names.iter().map(|name| (format!("apps/{name}.yaml"), manifest(name))).collect::<Vec<_>>();
@@ -156,12 +156,12 @@ async fn twenty_workloads_are_twenty_commits_that_revert_alone() {
         assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
     }
     let piped = desk.command(&["inject", "--proven", "-f", "single/apps/shop-3.yaml"]).output().unwrap();
-    assert_eq!(documents(&Ended::from(piped).stdout).1, ["150m"]);
+    assert_eq!(documents(&CommandOutput::from(piped).stdout).1, ["150m"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_commit_leaves_the_work_tree_unchanged() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let web = ["web".to_owned()];
     let _cluster = validated(&desk, &web).await;
     let old = manifest("web");
@@ -210,7 +210,7 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unusual_paths_submodules_and_new_files() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let web = ["web".to_owned()];
     let _cluster = validated(&desk, &web).await;
     let old = manifest("web").replace('\n', "\r\n");
@@ -268,7 +268,7 @@ async fn unusual_paths_submodules_and_new_files() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_branch_is_merged_through_adopt() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = validated(&desk, &["web".to_owned()]).await;
     let patch = async |body: Value| {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
@@ -302,7 +302,7 @@ async fn a_topic_branch_is_merged_through_adopt() {
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_during_a_render_leaves_nothing_behind() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = validated(&desk, &["web".to_owned()]).await;
     let tree =
         Tree::new(&desk, "tree", &[("web.yaml", &manifest("web")), ("kustomization.yaml", "resources: [web.yaml]\n")]);
@@ -312,7 +312,7 @@ async fn an_interrupt_during_a_render_leaves_nothing_behind() {
     make_executable(&bin.join("kubectl"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let mut command = desk.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
-    Ended::from(command.envs(GIT).env("PATH", path).env("TMPDIR", &scratch).output().unwrap())
+    CommandOutput::from(command.envs(GIT).env("PATH", path).env("TMPDIR", &scratch).output().unwrap())
         .refused(130, &["interrupted"]);
     assert_eq!((tree.commits(), tree.status(), scratch.read_dir().unwrap().count()), (1, String::new(), 0));
 }
@@ -328,7 +328,7 @@ fn make_executable(_: &Path) {}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let only_limits = |web: &str| web.replace("requests: {cpu: 100m, memory: 64Mi}, ", "");
     let _cluster = Cluster::with(&desk, only_limits).await;
     let tree = Tree::new(&desk, "repo", &[("web.yaml", &only_limits(crate::runs::stage::WEB))]);

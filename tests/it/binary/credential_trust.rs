@@ -6,7 +6,7 @@ use rstest::rstest;
 use wiremock::matchers::{any, path};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 const TOKEN: &str = "dummy-token";
 
@@ -36,7 +36,7 @@ async fn has_received_the_token(server: &MockServer) -> bool {
 #[case::plan(&["plan", "--history=1h"])]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &[&str]) {
-    let (desk, server) = (Desk::new(), server().await);
+    let (desk, server) = (TestDir::new(), server().await);
     let cluster = Cluster::start(&desk).await;
     desk.put("token", TOKEN);
     let (file, url) = (format!("-f={}/web.yaml", server.uri()), format!("--prometheus-url={}/", server.uri()));
@@ -44,7 +44,7 @@ async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &
     let refused = desk.run(&[command, &[&file]].concat());
     refused.refused(7, &["would send token from this machine", &format!("{url} --prometheus-token-file=token")]);
     assert!(!has_received_the_token(&server).await);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 
     desk.run(&[command, &[&file, &url, "--prometheus-token-file=token"]].concat());
     assert!(has_received_the_token(&server).await);
@@ -52,7 +52,7 @@ async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_its_author_resumes_a_run_with_credentials_without_naming_them() {
-    let (author, admin) = (Desk::new(), Desk::new());
+    let (author, admin) = (TestDir::new(), TestDir::new());
     let cluster = Cluster::start(&author).await;
     cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
     admin.put("config", cluster.served.kubeconfig());

@@ -3,21 +3,21 @@
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 
 /// Creates the file `runs`, then waits for the file `go`.
 const DEPLOY: &str = "touch runs; while [ ! -e go ]; do sleep 0.05; done";
 const QUICK: [&str; 4] = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
 
 struct Delivery<'a> {
-    desk: &'a Desk,
+    desk: &'a TestDir,
     cluster: &'a Cluster,
     adopts: Child,
 }
 
 impl<'a> Delivery<'a> {
     /// Starts `adopt` and waits until its command runs.
-    async fn begin(desk: &'a Desk, cluster: &'a Cluster) -> Self {
+    async fn begin(desk: &'a TestDir, cluster: &'a Cluster) -> Self {
         let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
         let adopts = desk.command(&args).spawn().unwrap();
         let runs = async {
@@ -30,7 +30,7 @@ impl<'a> Delivery<'a> {
     }
 
     /// Patches the template to this value and lets the command end.
-    async fn end(self, cpu: &str) -> Ended {
+    async fn end(self, cpu: &str) -> CommandOutput {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         let place = "/spec/template/spec/containers/0/resources/requests/cpu";
         let patch = format!(r#"[{{"op": "replace", "path": "{place}", "value": "{cpu}"}}]"#);
@@ -48,20 +48,20 @@ fn uids(cluster: &Cluster) -> Vec<String> {
 /// A forgotten revert: the template matches the pods, but git has other values.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_values_for_a_workload_that_is_not_held_are_reported() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let set = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--persist=adopt"];
     let ran = desk.run(&[&set[..], &QUICK[..]].concat());
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let ended = Delivery::begin(&desk, &cluster).await.end("170m").await;
     assert_eq!(ended.code, Some(8), "{ended:?}");
-    let told = "changed the resources of deployment/web (app: requests.cpu 150m → 170m)";
-    assert!(ended.stderr.contains(told), "{ended:?}");
+    let reported = "changed the resources of deployment/web (app: requests.cpu 150m → 170m)";
+    assert!(ended.stderr.contains(reported), "{ended:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signal_waits_for_the_command_and_replaces_no_pod() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let ran = desk.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
     assert_eq!(ran.code, Some(0), "{ran:?}");
@@ -77,7 +77,7 @@ async fn a_signal_waits_for_the_command_and_replaces_no_pod() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_created_since_the_run_are_resized_first() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let ran = desk.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
     assert_eq!(ran.code, Some(0), "{ran:?}");

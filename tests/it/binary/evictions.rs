@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 const VALIDATED: &[&str] = &[
     "rollout",
@@ -16,14 +16,15 @@ const VALIDATED: &[&str] = &[
 
 /// Waits until three pods are ready again.
 async fn settled(cluster: &Cluster) {
-    let ready =
-        |view: &kapr::sandbox::View| view.ready_pods("shop", "web") == 3 && view.list("pods", "shop").len() == 3;
+    let ready = |view: &kapr::sandbox::ClusterSnapshot| {
+        view.ready_pods("shop", "web") == 3 && view.list("pods", "shop").len() == 3
+    };
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), ready).await.is_ok(), "three pods are ready");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_if_replacement_pods_lose_the_validated_values() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
     run(&["evict", "deploy/web", "--off-target"]).refused(7, &["no run of deployment/web is active or has succeeded"]);
@@ -41,7 +42,7 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     let first = format!("pod/{}", view.list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap());
     cluster.sandbox.clear_requests();
     let evicted = run(&["evict", &first, "--mode=api", "--yes"]);
-    let listed = |seen: &kapr::sandbox::Seen| seen.path.ends_with("/configmaps");
+    let listed = |seen: &kapr::sandbox::LoggedRequest| seen.path.ends_with("/configmaps");
     assert!(!cluster.sandbox.requests().iter().any(listed), "only the record of its workload is read");
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
     assert!(evicted.stderr.contains(lost), "{evicted:?}");
@@ -81,7 +82,7 @@ spec:
 ";
 
 /// Starts an eviction that no controller processes, then kills kapr.
-async fn killed(desk: &Desk, cluster: &Cluster, what: &str, requests: usize) {
+async fn killed(desk: &TestDir, cluster: &Cluster, what: &str, requests: usize) {
     let mut child = desk.command(&["evict", what, "-n", "shop", "--mode=request", "--yes"]).spawn().unwrap();
     let asked = cluster
         .sandbox
@@ -110,11 +111,11 @@ async fn remove_wanted(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster =
         Cluster::with(&desk, |web| web.replace("    spec:\n", "    spec:\n      terminationGracePeriodSeconds: 1\n"))
             .await;
-    let running = |view: &kapr::sandbox::View| {
+    let running = |view: &kapr::sandbox::ClusterSnapshot| {
         view.list("pods", "shop")
             .iter()
             .any(|pod| pod["metadata"]["name"] == "db-0" && pod["status"]["phase"] == "Running")
@@ -143,7 +144,7 @@ async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
 /// A command that fails before it starts still prints a final JSON line with the exit code.
 #[tokio::test(flavor = "multi_thread")]
 async fn json_output_always_ends_with_an_exit_code() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = Cluster::start(&desk).await;
     for (args, code) in [
         (&["evict", "pod/nope", "--yes"][..], 7),
@@ -173,7 +174,7 @@ async fn budget(cluster: &Cluster, rule: &str) {
     // Not found on the first call.
     let _ = cluster.sandbox.request("DELETE", path, "application/json", "{}".into()).await;
     cluster.sandbox.apply_yaml(&BUDGET.replace("RULE", rule)).await.unwrap();
-    let counted = |view: &kapr::sandbox::View| {
+    let counted = |view: &kapr::sandbox::ClusterSnapshot| {
         view.list("poddisruptionbudgets", "shop")
             .iter()
             .any(|budget| budget["status"]["observedGeneration"] == budget["metadata"]["generation"])
@@ -183,7 +184,7 @@ async fn budget(cluster: &Cluster, rule: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_about_a_budget_that_never_allows_an_eviction() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let never = "PodDisruptionBudget web can never allow an eviction (it needs 3 healthy of 3): web-";
     for (rule, remedy) in [
@@ -239,10 +240,10 @@ spec:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_about_empty_dirs_bare_pods_and_jobs() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     cluster.sandbox.apply_yaml(SCRATCH).await.unwrap();
-    let running = |view: &kapr::sandbox::View| {
+    let running = |view: &kapr::sandbox::ClusterSnapshot| {
         let pods = view.list("pods", "shop");
         let of = |name: &str| {
             pods.iter().any(|pod| {
@@ -252,16 +253,16 @@ async fn warns_about_empty_dirs_bare_pods_and_jobs() {
         of("notebook") && of("agent") && of("import")
     };
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), running).await.is_ok());
-    let said = [
+    let output = [
         "The data in emptyDir volumes is lost: notebook-amy.",
         "These pods have no controller and will not be recreated: notebook-amy.",
         "job/import will fail (backoffLimit 0): import-",
         "PodDisruptionBudget agent allows no disruptions (daemonsets.apps does not implement the scale subresource): agent-",
         "Set minAvailable to an integer.",
     ];
-    desk.run(&["evict", "-l", "team=search", "-n", "shop"]).refused(2, &said);
+    desk.run(&["evict", "-l", "team=search", "-n", "shop"]).refused(2, &output);
     let planned = desk.run(&["evict", "-l", "team=search", "-n", "shop", "--dry-run=server"]);
-    assert!(said.iter().all(|words| planned.stderr.contains(words)), "{planned:?}");
+    assert!(output.iter().all(|words| planned.stderr.contains(words)), "{planned:?}");
 
     // An in-place resize does not fail the Job.
     let set = "--set=app=limits.memory=96Mi";
@@ -284,7 +285,7 @@ async fn warns_about_empty_dirs_bare_pods_and_jobs() {
     let evicted = desk.run(&["evict", "job/import", "-n", "shop", "--yes"]);
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
     assert!(evicted.stderr.contains("Warning: job/import will fail"), "{evicted:?}");
-    let failed = |view: &kapr::sandbox::View| {
+    let failed = |view: &kapr::sandbox::ClusterSnapshot| {
         view.get("jobs", "shop", "import").is_some_and(|job| job["status"]["conditions"][0]["type"] == "Failed")
     };
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), failed).await.is_ok(), "the Job fails");

@@ -3,20 +3,20 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use kapr::sandbox::{Denied, NodeConfig, SandboxConfig, Seen};
+use kapr::sandbox::{DenyRule, LoggedRequest, NodeConfig, SandboxConfig};
 use serde_json::Value;
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 
 const QUICK: [&str; 4] = ["--steps=50%,100%", "--pause=0s", "--min-ready=1s", "--yes"];
 
 /// Deployments with two pods each; those in `bad` crash after the resize.
-async fn fleet(desk: &Desk, count: usize, bad: &[usize]) -> Cluster {
+async fn fleet(desk: &TestDir, count: usize, bad: &[usize]) -> Cluster {
     fleet_on(SandboxConfig::default(), desk, count, bad).await
 }
 
-async fn fleet_on(config: SandboxConfig, desk: &Desk, count: usize, bad: &[usize]) -> Cluster {
-    let cluster = Cluster::like(desk, config, str::to_owned).await;
+async fn fleet_on(config: SandboxConfig, desk: &TestDir, count: usize, bad: &[usize]) -> Cluster {
+    let cluster = Cluster::with_config(desk, config, str::to_owned).await;
     let (mut manifests, mut wanted) = (String::new(), String::new());
     for number in 0..count {
         let crashes = if bad.contains(&number) { "{sandbox.kapr.dev/crash-after-resize: 200ms}" } else { "{}" };
@@ -41,7 +41,7 @@ async fn fleet_on(config: SandboxConfig, desk: &Desk, count: usize, bad: &[usize
 }
 
 /// Two clusters in one kubeconfig, `one` and `two`, with the same workloads.
-async fn two_clusters(desk: &Desk) -> [Cluster; 2] {
+async fn two_clusters(desk: &TestDir) -> [Cluster; 2] {
     let mut configs = Vec::new();
     let mut clusters = Vec::new();
     for name in ["one", "two"] {
@@ -56,18 +56,18 @@ async fn two_clusters(desk: &Desk) -> [Cluster; 2] {
     clusters.try_into().unwrap_or_else(|_| panic!("there are two"))
 }
 
-fn rollout_in_both(desk: &Desk, flags: &[&str]) -> Ended {
+fn rollout_in_both(desk: &TestDir, flags: &[&str]) -> CommandOutput {
     let merged = std::fs::read_to_string(desk.dir.path().join("merged")).unwrap();
     let args = [&["rollout", "-n", "shop", "-f", "all.yaml", "-o", "json"], &QUICK[..], flags].concat();
     desk.command(&args).env("KUBECONFIG", merged).output().unwrap().into()
 }
 
-fn rollout(desk: &Desk, flags: &[&str]) -> Ended {
+fn rollout(desk: &TestDir, flags: &[&str]) -> CommandOutput {
     desk.run(&[&["rollout", "-n", "shop", "-f", "all.yaml", "-o", "json"], &QUICK[..], flags].concat())
 }
 
 /// Workload counts by outcome.
-fn outcomes(ended: &Ended) -> Vec<(String, usize)> {
+fn outcomes(ended: &CommandOutput) -> Vec<(String, usize)> {
     let last: Value = serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap();
     assert_eq!((&last["kind"], last["exitCode"].as_i64()), (&"FleetResult".into(), ended.code.map(i64::from)));
     let mut counts = std::collections::BTreeMap::<String, usize>::new();
@@ -83,7 +83,7 @@ fn counts(all: &[(&str, usize)]) -> Vec<(String, usize)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn others_continue_after_a_failure_and_a_rerun_skips_finished_work() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = fleet(&desk, 6, &[2]).await;
     let ended = rollout(&desk, &["--parallel=3", "--max-failed=1"]);
     assert_eq!((ended.code, outcomes(&ended)), (Some(8), counts(&[("rolled back", 1), ("validated", 5)])), "{ended:?}");
@@ -94,7 +94,7 @@ async fn others_continue_after_a_failure_and_a_rerun_skips_finished_work() {
 /// Cluster-wide reads are shared between workloads.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_wide_reads_are_shared() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = fleet(&desk, 12, &[]).await;
     let begun = Instant::now();
     assert_eq!(rollout(&desk, &["--parallel=12"]).code, Some(0));
@@ -116,7 +116,7 @@ async fn cluster_wide_reads_are_shared() {
 /// A list by label makes the API server scan every pod in the namespace, so a fleet lists only once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_fleet_lists_and_watches_each_kind_once() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = fleet(&desk, 20, &[3]).await;
     cluster.sandbox.clear_requests();
     let ended = rollout(&desk, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
@@ -141,8 +141,8 @@ async fn a_large_fleet_lists_and_watches_each_kind_once() {
 }
 
 /// The requests for one workload, excluding its pod patches.
-fn requests_for_one_workload(log: &[Seen]) -> Vec<String> {
-    let names = |seen: &Seen| String::from_utf8_lossy(&seen.body).contains("\"kapr-deployment-w7\"");
+fn requests_for_one_workload(log: &[LoggedRequest]) -> Vec<String> {
+    let names = |seen: &LoggedRequest| String::from_utf8_lossy(&seen.body).contains("\"kapr-deployment-w7\"");
     let own = log.iter().filter(|seen| {
         seen.path.ends_with("w7") || seen.path.contains("w7-") || seen.query.contains("app%3Dw7") || names(seen)
     });
@@ -160,7 +160,7 @@ fn requests_for_one_workload(log: &[Seen]) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_list_permission_each_workload_is_read_separately() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = fleet(&desk, 20, &[]).await;
     let denied = [
         ("list", "apps", "deployments"),
@@ -168,14 +168,14 @@ async fn without_list_permission_each_workload_is_read_separately() {
         ("watch", "", "configmaps"),
         ("list", "admissionregistration.k8s.io", "mutatingadmissionpolicies"),
     ];
-    cluster.sandbox.deny(denied.map(|(verb, group, resource)| Denied::new(verb, group, resource, "")).to_vec());
+    cluster.sandbox.deny(denied.map(|(verb, group, resource)| DenyRule::new(verb, group, resource, "")).to_vec());
     let ended = rollout(&desk, &["--parallel=10", "--steps=100%"]);
     assert_eq!((ended.code, outcomes(&ended)), (Some(0), counts(&[("validated", 20)])), "{ended:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_workload_starts_once_the_failure_budget_is_exceeded() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = fleet(&desk, 4, &[0]).await;
     let ended = rollout(&desk, &["--parallel=1"]);
     assert_eq!((ended.code, outcomes(&ended)), (Some(3), counts(&[("not tried", 3), ("rolled back", 1)])), "{ended:?}");
@@ -184,7 +184,7 @@ async fn no_workload_starts_once_the_failure_budget_is_exceeded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waves_order_clusters_and_an_unreachable_one_is_skipped() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let [_one, two] = two_clusters(&desk).await;
     let ended = rollout_in_both(&desk, &["--waves=two,one", "--parallel=4"]);
     assert_eq!((ended.code, outcomes(&ended)), (Some(0), counts(&[("validated", 4)])), "{ended:?}");
@@ -201,7 +201,7 @@ async fn waves_order_clusters_and_an_unreachable_one_is_skipped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resume_rollback_and_abort_work_on_a_fleet() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = fleet(&desk, 3, &[]).await;
     let ended = rollout(&desk, &["--parallel=3"]);
     assert_eq!((ended.code, outcomes(&ended)), (Some(0), counts(&[("validated", 3)])), "{ended:?}");
@@ -227,10 +227,11 @@ async fn resume_rollback_and_abort_work_on_a_fleet() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn several_clusters_are_read_in_one_table() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _clusters = two_clusters(&desk).await;
     let merged = std::fs::read_to_string(desk.dir.path().join("merged")).unwrap();
-    let run = |args: &[&str]| -> Ended { desk.command(args).env("KUBECONFIG", &merged).output().unwrap().into() };
+    let run =
+        |args: &[&str]| -> CommandOutput { desk.command(args).env("KUBECONFIG", &merged).output().unwrap().into() };
     let both = "--contexts=one,two";
 
     let plan = run(&["plan", "-n", "shop", "-f", "all.yaml", both, "--exit-code", "-o", "json"]);
@@ -251,7 +252,7 @@ async fn several_clusters_are_read_in_one_table() {
 /// Runs the Job's command locally, index by index.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_job_manifest_runs_every_workload() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = fleet(&desk, 3, &[1]).await;
     let flags = ["--steps=50%,100%", "--pause=0s", "--min-ready=1s", "--max-failed=1", "--reason=less is enough"];
     let job = desk.run(&[&["job", "-n", "shop", "-f", "all.yaml"], &flags[..]].concat());
@@ -289,13 +290,13 @@ async fn the_job_manifest_runs_every_workload() {
     assert_eq!(again.code, Some(7), "two are done and one is denied: {again:?}");
 }
 
-fn result(ended: &Ended) -> Value {
+fn result(ended: &CommandOutput) -> Value {
     serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fleet_plan_includes_the_server_dry_run() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = fleet(&desk, 1, &[]).await;
     let range = "{apiVersion: v1, kind: LimitRange, metadata: {name: floor, namespace: shop}, \
                  spec: {limits: [{type: Container, min: {cpu: 80m}}]}}";
@@ -306,7 +307,7 @@ async fn a_fleet_plan_includes_the_server_dry_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_decrease_frees_capacity_before_the_increase_that_needs_it() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let config = SandboxConfig { nodes: vec![NodeConfig::new("node", "700m", "8Gi")], ..SandboxConfig::default() };
     let _cluster = fleet_on(config, &desk, 2, &[]).await;
     let wanted = std::fs::read_to_string(desk.dir.path().join("all.yaml")).unwrap();
@@ -317,7 +318,7 @@ async fn a_decrease_frees_capacity_before_the_increase_that_needs_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn values_that_failed_in_one_wave_never_reach_the_next() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let [one, two] = two_clusters(&desk).await;
     one.sandbox.behave("shop", "w0", |b| b.crash_after_resize = Some(Duration::ZERO));
     // First within the failure budget, then as a retry that finds the revision denied.
@@ -333,7 +334,7 @@ async fn values_that_failed_in_one_wave_never_reach_the_next() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_keeps_its_settings_and_can_be_applied() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = fleet(&desk, 1, &[]).await;
     let url = format!("--prometheus-url=http://{}/prometheus", cluster.served.address());
     let job = |flag| desk.run(&["job", "-n", "shop", "-f", "all.yaml", "--require-history=1h", &url, flag]).stdout;
@@ -344,16 +345,16 @@ async fn a_job_keeps_its_settings_and_can_be_applied() {
     // As in the image, there are no CA certificates.
     desk.put("none.pem", "");
     let mut plan = desk.command(&["plan", "-n", "shop", "-f", "all.yaml", "--history=1h", &url]);
-    let plan = Ended::from(plan.env("SSL_CERT_FILE", "none.pem").env("SSL_CERT_DIR", "none").output().unwrap());
+    let plan = CommandOutput::from(plan.env("SSL_CERT_FILE", "none.pem").env("SSL_CERT_DIR", "none").output().unwrap());
     assert!(plan.stderr.contains("parse error"), "the query reached the sandbox: {plan:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn adopt_takes_the_same_files_and_contexts() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let clusters = two_clusters(&desk).await;
     let merged = std::fs::read_to_string(desk.dir.path().join("merged")).unwrap();
-    let adopt = |more: &[&str]| -> Ended {
+    let adopt = |more: &[&str]| -> CommandOutput {
         let args = ["adopt", "-n", "shop", "-f", "all.yaml", "--contexts=one,two", "--parallel=1", "--yes"];
         desk.command(&[&args, more].concat()).env("KUBECONFIG", &merged).output().unwrap().into()
     };

@@ -1,17 +1,17 @@
 //! Usability for kubectl users: familiar command forms, `demo` and `sandbox`.
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 
 /// Asserts success and returns stdout.
 #[track_caller]
-fn done(ended: Ended) -> String {
+fn done(ended: CommandOutput) -> String {
     assert_eq!(ended.code, Some(0), "{ended:?}");
     ended.stdout
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_style_commands_inspect_a_run() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let run = |line: &str| desk.run(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat());
     assert_eq!(run("rollout deploy/web --set=requests.cpu=500 --yes").code, Some(3));
@@ -42,38 +42,38 @@ mod embedded {
     use std::io::{BufRead as _, BufReader, Read as _};
     use std::process::{Child, Command};
 
-    use super::super::process::Desk;
+    use super::super::process::TestDir;
 
     /// Waits for `words` on stderr, runs `meanwhile`, then sends SIGINT. Returns stderr and the exit code.
     fn interrupted(mut child: Child, words: &str, meanwhile: impl FnOnce()) -> (String, Option<i32>) {
-        let (mut said, mut stderr) = (String::new(), BufReader::new(child.stderr.take().unwrap()));
-        while !said.contains(words) {
-            assert!(stderr.read_line(&mut said).unwrap() > 0, "it ended without {words:?}: {said}");
+        let (mut output, mut stderr) = (String::new(), BufReader::new(child.stderr.take().unwrap()));
+        while !output.contains(words) {
+            assert!(stderr.read_line(&mut output).unwrap() > 0, "it ended without {words:?}: {output}");
         }
         meanwhile();
         let id = child.id().to_string();
         assert!(Command::new("kill").args(["-INT", &id]).status().unwrap().success());
-        stderr.read_to_string(&mut said).unwrap();
-        (said, child.wait().unwrap().code())
+        stderr.read_to_string(&mut output).unwrap();
+        (output, child.wait().unwrap().code())
     }
 
     #[test]
     fn an_interrupted_demo_suggests_no_resume() {
-        let desk = Desk::new();
-        let (said, code) = interrupted(desk.command(&["demo"]).spawn().unwrap(), "run 1", || ());
-        let (_, last) = said.split_once("run 1").unwrap();
-        assert!(last.contains("the embedded cluster was part of this process and is gone"), "{said}");
-        assert!(!last.contains("kubectl kapr") && code == Some(130), "{code:?} {said}");
+        let desk = TestDir::new();
+        let (output, code) = interrupted(desk.command(&["demo"]).spawn().unwrap(), "run 1", || ());
+        let (_, last) = output.split_once("run 1").unwrap();
+        assert!(last.contains("the embedded cluster was part of this process and is gone"), "{output}");
+        assert!(!last.contains("kubectl kapr") && code == Some(130), "{code:?} {output}");
     }
 
     #[test]
     fn a_sandbox_starts_with_a_workload_and_usage_hints() {
-        let desk = Desk::new();
+        let desk = TestDir::new();
         let sandbox = desk.command(&["sandbox", "--write-kubeconfig", "config"]).spawn().unwrap();
-        let (said, code) = interrupted(sandbox, "kubectl kapr rollout deployment/web", || {
+        let (output, code) = interrupted(sandbox, "kubectl kapr rollout deployment/web", || {
             let planned = desk.run(&["plan", "deployment/web", "-n", "shop", "--set", "requests.cpu=250m"]);
             assert!(planned.stdout.ends_with("8 to change, 0 at target, 0 refused\n"), "{planned:?}");
         });
-        assert!(said.contains("\n    export KUBECONFIG=config\n") && code == Some(0), "{code:?} {said}");
+        assert!(output.contains("\n    export KUBECONFIG=config\n") && code == Some(0), "{code:?} {output}");
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use rstest::rstest;
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 const HEAD: &str = "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\n";
 const SPEC: &str = "spec:\n  workload: {kind: Deployment, name: web}\n";
@@ -54,7 +54,7 @@ fn many() -> Vec<u8> {
 #[case::web_page(b"<!DOCTYPE html><html>\n", &["file.yaml:1:1"])]
 #[case::name_with_escapes(&with("  containers:\n  - name: \"a\\e[31m\"\n    requests: {cpu: 1}\n"), &["file.yaml:6:", "\\u{1b}[31m"])]
 fn files(#[case] content: &[u8], #[case] words: &[&str]) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     desk.put("file.yaml", content);
     desk.run(&["revision", "-f", "file.yaml", "-n", "shop"]).refused(2, words);
 }
@@ -73,7 +73,7 @@ fn files(#[case] content: &[u8], #[case] words: &[&str]) {
 #[case::another_scheme("ftp://ann:hunter2@example.com/x", "ftp://example.com/x is not allowed: use https")]
 #[case::endless("/dev/zero", "/dev/zero is more than 256.0 MiB")]
 fn sources(#[case] source: &str, #[case] words: &str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     std::fs::create_dir(desk.dir.path().join("folder")).unwrap();
     let mut ended = desk.run(&["revision", "-f", source, "-n", "shop"]);
     assert!(!ended.stderr.contains("hunter"), "{}", ended.stderr);
@@ -85,7 +85,7 @@ fn sources(#[case] source: &str, #[case] words: &str) {
 #[test]
 #[cfg(unix)]
 fn a_blocked_pipe_prints_a_notice() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let pipe = desk.dir.path().join("pipe");
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let mut child = desk.command(&["revision", "-f", "pipe", "-n", "shop"]).spawn().unwrap();
@@ -117,11 +117,11 @@ fn a_blocked_pipe_prints_a_notice() {
 #[case::namespace(&["-n", "../kube-system"], &["namespace \"../kube-system\" is not a valid name"])]
 #[tokio::test(flavor = "multi_thread")]
 async fn flags(#[case] more: &[&str], #[case] words: &[&str]) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let line = ["rollout", "deploy/web", "-n", "shop", "--yes", "--set=app=requests.cpu=150m"];
     desk.run(&[&line[..], more].concat()).refused(2, words);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[rstest]
@@ -137,10 +137,10 @@ async fn flags(#[case] more: &[&str], #[case] words: &[&str]) {
 #[case::empty(&["deploy/", "--set=app=requests.cpu=1"], 2, &["names no workload"])]
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_or_invalid_targets(#[case] more: &[&str], #[case] code: i32, #[case] words: &[&str]) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     desk.run(&[&["rollout", "-n", "shop", "--yes"], more].concat()).refused(code, words);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[rstest]
@@ -151,12 +151,12 @@ async fn missing_or_invalid_targets(#[case] more: &[&str], #[case] code: i32, #[
 #[case("abort")]
 #[case("denied")]
 fn names_cannot_escape_the_request_path(#[case] verb: &str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     for name in ["deploy/../x", "deploy/..", "deploy/a%2e", "deploy/a\x1b[2J", "deploy/a\u{202e}b"] {
         let ended = desk.run(&[verb, name, "-n", "shop", "--server=http://127.0.0.1:1"]);
         // Either the name or the unreachable server is reported first. Neither sends a request.
         assert!(matches!(ended.code, Some(1 | 2)), "{ended:?}");
-        super::process::harmless(&ended.stderr);
+        super::process::assert_printable(&ended.stderr);
     }
 }
 
@@ -168,7 +168,7 @@ fn names_cannot_escape_the_request_path(#[case] verb: &str) {
 #[case::absent("absent", "kubeconfig absent does not exist")]
 #[case::another_file("other", "user \"ann\" in kubeconfig other is not valid")]
 fn kubeconfigs(#[case] name: &str, #[case] words: &str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     std::fs::create_dir(desk.dir.path().join("folder")).unwrap();
     desk.put("empty", "");
     desk.put("garbage", (0..=255).collect::<Vec<u8>>());

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 use crate::eventually::eventually_blocking;
-use crate::proxy::{Proxy, Wrong};
+use crate::proxy::{Proxy, ProxyFault};
 
 fn plugin(mode: &str, script: &str) -> Value {
     json!({"exec": {
@@ -25,16 +25,16 @@ fn wait_for(what: &str, mut seen: impl FnMut() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_url_is_visible_while_the_plugin_waits() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
     let script = "echo 'log in at http://localhost:8000' >&2; while [ ! -e done ]; do sleep 0.01; done; \
                   echo '{status: {token: t}}'";
     desk.put("config", proxy.kubeconfig(&plugin("Never", script)));
     let mut child = desk.command(&["status", "-n", "shop"]).spawn().unwrap();
-    let mut said = [0; 32];
-    child.stderr.as_mut().unwrap().read_exact(&mut said).unwrap();
-    assert_eq!(said, *b"log in at http://localhost:8000\n");
+    let mut output = [0; 32];
+    child.stderr.as_mut().unwrap().read_exact(&mut output).unwrap();
+    assert_eq!(output, *b"log in at http://localhost:8000\n");
     desk.put("done", "");
     assert!(child.wait().unwrap().success());
     tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
@@ -79,14 +79,14 @@ impl Terminal {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prompt_during_a_run_suspends_the_live_view() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
     let accepted = Arc::new(Mutex::new("Bearer one"));
     let wanted = accepted.clone();
     proxy.set(
         move |asked| {
-            if asked.authorization == *wanted.lock().unwrap() { Wrong::Nothing } else { Wrong::Refused(401) }
+            if asked.authorization == *wanted.lock().unwrap() { ProxyFault::Pass } else { ProxyFault::Refused(401) }
         },
     );
     let script = "printf 'Password for ann: ' >&2; read -r p; echo \"{status: {token: $p}}\"";

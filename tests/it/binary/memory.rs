@@ -4,15 +4,15 @@ use kapr::sandbox::{NodeConfig, SandboxConfig};
 use rstest::rstest;
 use serde_json::Value;
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
-fn run(desk: &Desk, line: &str) -> String {
+fn run(desk: &TestDir, line: &str) -> String {
     let ended = desk.run(&format!("{line} deployment/web -n shop").split(' ').collect::<Vec<_>>());
     assert_eq!(ended.code, Some(0), "{ended:?}");
     ended.stdout
 }
 
-fn plan(desk: &Desk, values: &str) -> Value {
+fn plan(desk: &TestDir, values: &str) -> Value {
     serde_json::from_str(&run(desk, &format!("plan -o json --set {values}"))).unwrap()
 }
 
@@ -27,7 +27,7 @@ fn with_field(manifest: &str, field: &str) -> String {
 #[case::explicit("command: [java, -Xmx64m, App]", "tooSmall", 1)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_default_heap_is_a_warning(#[case] field: &str, #[case] verdict: &str, #[case] errors: usize) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = Cluster::with(&desk, |web| with_field(web, field)).await;
     let plan = plan(&desk, "requests.memory=32Mi,limits.memory=48Mi");
     assert_eq!(plan["runtimes"][0]["verdict"], verdict);
@@ -37,7 +37,7 @@ async fn a_default_heap_is_a_warning(#[case] field: &str, #[case] verdict: &str,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_heap_follows_the_limit_at_startup_after_adopt() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let command = "command: [java, '-XX:MaxRAMPercentage=50', App]";
     let _cluster = Cluster::with(&desk, |web| with_field(web, command).replace("128Mi", "4Gi")).await;
     for values in ["requests.cpu=150m", "limits.memory=3Gi", "limits.memory=2800Mi"] {
@@ -55,7 +55,7 @@ async fn the_heap_follows_the_limit_at_startup_after_adopt() {
 #[case::on_disk("{sizeLimit: 1Gi}", "96Mi", false)]
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_backed_volumes(#[case] volume: &str, #[case] limit: &str, #[case] warns: bool) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let volumes = format!("      volumes: [{{name: spool, emptyDir: {volume}}}]\n      containers:");
     let mount = "volumeMounts: [{name: spool, mountPath: /spool}]";
     let _cluster = Cluster::with(&desk, |web| with_field(web, mount).replace("      containers:", &volumes)).await;
@@ -70,10 +70,10 @@ async fn memory_backed_volumes(#[case] volume: &str, #[case] limit: &str, #[case
 #[case::second_node_fits(&["2", "2"], false)]
 #[tokio::test(flavor = "multi_thread")]
 async fn capacity_for_a_surge_pod(#[case] cpus: &[&str], #[case] warns: bool) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let nodes = cpus.iter().enumerate().map(|(at, cpu)| NodeConfig::new(&format!("n{at}"), cpu, "64Gi")).collect();
     let config = SandboxConfig { nodes, ..SandboxConfig::default() };
-    let cluster = Cluster::like(&desk, config, str::to_owned).await;
+    let cluster = Cluster::with_config(&desk, config, str::to_owned).await;
     let scale = r#"{"spec": {"replicas": 1}}"#.into();
     let path = "/apis/apps/v1/namespaces/shop/deployments/web";
     cluster.sandbox.request("PATCH", path, "application/merge-patch+json", scale).await.unwrap();

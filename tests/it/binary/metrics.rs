@@ -4,12 +4,12 @@ use serde_json::json;
 use wiremock::matchers::any;
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 use crate::metrics::servers::victoria;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_reports_the_error_that_refuses_a_rollout() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let server = victoria().await;
     let url = format!("--prometheus-url={}", server.uri());
@@ -18,13 +18,13 @@ async fn check_reports_the_error_that_refuses_a_rollout() {
     assert!(checked.code == Some(0) && checked.stdout.contains(&words), "{checked:?}");
     let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--yes", &url];
     desk.run(&[&rollout[..], &["--analyze=memory-headroom"]].concat()).refused(7, &[&words, "nothing was changed"]);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 /// `plan --exit-code` refuses what `rollout` would refuse.
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_history_is_refused_when_required() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let server = MockServer::start().await;
     let nothing = json!({"status": "success", "data": {"resultType": "matrix", "result": []}});
@@ -34,5 +34,5 @@ async fn missing_history_is_refused_when_required() {
     let plan = desk.run(&[&["plan", "--exit-code"], &wanted[..]].concat());
     assert!(plan.code == Some(7) && plan.stdout.contains("usage is unknown"), "{plan:?}");
     desk.run(&[&["rollout", "--yes"], &wanted[..]].concat()).refused(7, &["usage is unknown"]);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }

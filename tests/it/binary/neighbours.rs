@@ -5,7 +5,7 @@ use std::time::Duration;
 use kapr::sandbox::{NodeConfig, SandboxConfig, Version};
 use serde_json::{Value, json};
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 /// Scales `web` at 80% CPU utilization, with 5 pods exactly at that target.
 async fn scale(cluster: &Cluster, metric: &str, owner: &str) {
@@ -37,7 +37,7 @@ fn advice(values: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recommender_output_excludes_autoscaled_requests() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     scale(&cluster, OF_PODS, BY_KEDA).await;
     desk.put("vpa.yaml", advice("{cpu: 250m, memory: 96Mi}"));
@@ -60,12 +60,12 @@ async fn recommender_output_excludes_autoscaled_requests() {
             "--set app=requests.cpu=250m",
         ],
     );
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_explicit_value_warns_about_the_hpa_target() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     scale(&cluster, OF_PODS, "").await;
     let plan = ["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=250m", "-o", "json"];
@@ -86,7 +86,7 @@ async fn an_explicit_value_warns_about_the_hpa_target() {
     // The metric is for another container.
     scale(&cluster, OF_ANOTHER, "").await;
     assert_eq!(concerns(), json!([]));
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 const OTHERS: &str = "
@@ -104,7 +104,7 @@ spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 1500m}}}]}
 /// Pods request 300m and 1500m of 2 CPUs. At 600m, the scheduler preempts the other pod.
 #[tokio::test(flavor = "multi_thread")]
 async fn preempted_pods_are_in_the_result_and_the_report() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let nodes = vec![NodeConfig::new("only", "2", "64Gi")];
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
     let change = |web: &str| {
@@ -112,7 +112,7 @@ async fn preempted_pods_are_in_the_result_and_the_report() {
         let rest = rest.replace("    spec:\n", "    spec:\n      priorityClassName: high\n");
         format!("{namespace}---{OTHERS}{rest}")
     };
-    let cluster = Cluster::like(&desk, config, change).await;
+    let cluster = Cluster::with_config(&desk, config, change).await;
     let all = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == 4).await;
     all.unwrap_or_else(|_| panic!("all run"));
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes", "-n", "shop"];
@@ -136,7 +136,7 @@ async fn preempted_pods_are_in_the_result_and_the_report() {
 /// Detects Karpenter from a node label, and the cluster autoscaler from its status ConfigMap.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_autoscaler_is_reported_once() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let notes = |flags: &[&str]| {
         let planned = desk
@@ -156,19 +156,19 @@ async fn a_node_autoscaler_is_reported_once() {
     assert_eq!(notes(&[]), json!([]), "it is not there any more");
     let now = jiff::Timestamp::now().strftime("%Y-%m-%d %H:%M:%S").to_string();
     cluster.sandbox.apply_yaml(&status(&now)).await.unwrap();
-    let told = |who: &str| {
+    let reported = |who: &str| {
         json!([format!(
             "{who} manages this cluster's nodes: a rescheduled pod gets app: requests.cpu 100m from the \
              template, not these values; --persist=adopt keeps them"
         )])
     };
-    assert_eq!(notes(&[]), told("the cluster autoscaler"));
+    assert_eq!(notes(&[]), reported("the cluster autoscaler"));
     for node in ["node-1", "node-2"] {
         let path = format!("/api/v1/nodes/{node}");
         let label = json!({"metadata": {"labels": {"karpenter.sh/nodepool": "default"}}}).to_string();
         cluster.sandbox.request("PATCH", &path, "application/merge-patch+json", label.into()).await.unwrap();
     }
-    assert_eq!(notes(&[]), told("Karpenter"));
+    assert_eq!(notes(&[]), reported("Karpenter"));
     assert_eq!(notes(&["--persist=adopt"]), json!([]));
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }

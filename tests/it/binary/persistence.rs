@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deploying_the_old_manifest_persists_the_values() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
     let flags = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes", "--persist=AdmissionOnNextPodTemplateChange"];
@@ -37,7 +37,7 @@ async fn deploying_the_old_manifest_persists_the_values() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_says_before_and_after_what_new_pods_get() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
@@ -67,7 +67,7 @@ async fn a_run_says_before_and_after_what_new_pods_get() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_field_manager_that_flux_reverts_gets_a_warning() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let flux = "name: web, namespace: shop, labels: {kustomize.toolkit.fluxcd.io/name: shop}";
     let _cluster = Cluster::with(&desk, |web| web.replace("name: web, namespace: shop", flux)).await;
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
@@ -87,7 +87,7 @@ async fn a_field_manager_that_flux_reverts_gets_a_warning() {
 /// Deploying to a workload that another process has paused would replace its pods.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_deploy_command_runs_only_if_adopt_paused_the_workload() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let run = |args: &[&str]| desk.run(&[&["-n", "shop"], args].concat());
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];

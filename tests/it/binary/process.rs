@@ -7,22 +7,22 @@ use kapr::sandbox::{Sandbox, SandboxConfig};
 use tempfile::TempDir;
 
 /// A temporary working and home directory, with a kubeconfig if there is a cluster.
-pub struct Desk {
+pub struct TestDir {
     pub dir: TempDir,
 }
 
 /// The output of a finished command.
 #[derive(Debug)]
-pub struct Ended {
+pub struct CommandOutput {
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
 }
 
 /// Timeout for a command, so that a hang fails the test.
-const PATIENCE: Duration = Duration::from_mins(1);
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 
-impl Desk {
+impl TestDir {
     pub fn new() -> Self {
         Self { dir: tempfile::tempdir().unwrap() }
     }
@@ -48,11 +48,11 @@ impl Desk {
     }
 
     /// Runs a command to completion.
-    pub fn run(&self, args: &[&str]) -> Ended {
+    pub fn run(&self, args: &[&str]) -> CommandOutput {
         let mut child = self.command(args).spawn().unwrap();
         // Drain the pipes concurrently, because a full pipe would block the child.
         let (out, err) = (read(child.stdout.take().unwrap()), read(child.stderr.take().unwrap()));
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + COMMAND_TIMEOUT;
         let mut late = false;
         while child.try_wait().unwrap().is_none() && !late {
             std::thread::sleep(Duration::from_millis(5));
@@ -62,8 +62,8 @@ impl Desk {
             child.kill().unwrap();
         }
         let code = child.wait().unwrap().code();
-        assert!(!late, "{args:?} still waited after {PATIENCE:?}: {}", err.join().unwrap());
-        Ended { code, stdout: out.join().unwrap(), stderr: err.join().unwrap() }
+        assert!(!late, "{args:?} still waited after {COMMAND_TIMEOUT:?}: {}", err.join().unwrap());
+        CommandOutput { code, stdout: out.join().unwrap(), stderr: err.join().unwrap() }
     }
 }
 
@@ -75,14 +75,14 @@ fn read(mut stream: impl std::io::Read + Send + 'static) -> std::thread::JoinHan
     })
 }
 
-impl From<Output> for Ended {
+impl From<Output> for CommandOutput {
     fn from(output: Output) -> Self {
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         Self { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
     }
 }
 
-impl Ended {
+impl CommandOutput {
     /// Asserts the exit code and a single `error:` with these fragments, without a panic or control characters.
     #[track_caller]
     pub fn refused(&self, code: i32, words: &[&str]) {
@@ -94,14 +94,14 @@ impl Ended {
         for word in words {
             assert!(self.stderr.contains(word), "no {word:?} in {}", self.stderr);
         }
-        harmless(&self.stderr);
-        harmless(&self.stdout);
+        assert_printable(&self.stderr);
+        assert_printable(&self.stdout);
     }
 }
 
 /// Asserts that the text has no control or invisible characters other than newlines.
 #[track_caller]
-pub fn harmless(text: &str) {
+pub fn assert_printable(text: &str) {
     let bad = text.chars().find(|c| {
         c.is_control() && *c != '\n'
             || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
@@ -112,21 +112,21 @@ pub fn harmless(text: &str) {
 /// The sandbox served over HTTP in real time, with a three-pod Deployment `web`.
 pub struct Cluster {
     pub sandbox: Sandbox,
-    pub served: kapr::sandbox::Served,
+    pub served: kapr::sandbox::SandboxServer,
 }
 
 impl Cluster {
-    pub async fn start(desk: &Desk) -> Self {
+    pub async fn start(desk: &TestDir) -> Self {
         Self::with(desk, str::to_owned).await
     }
 
     /// Starts with a modified manifest.
-    pub async fn with(desk: &Desk, change: impl Fn(&str) -> String) -> Self {
-        Self::like(desk, SandboxConfig::default(), change).await
+    pub async fn with(desk: &TestDir, change: impl Fn(&str) -> String) -> Self {
+        Self::with_config(desk, SandboxConfig::default(), change).await
     }
 
     /// Starts with a custom sandbox configuration and a modified manifest.
-    pub async fn like(desk: &Desk, config: SandboxConfig, change: impl Fn(&str) -> String) -> Self {
+    pub async fn with_config(desk: &TestDir, config: SandboxConfig, change: impl Fn(&str) -> String) -> Self {
         let sandbox = Sandbox::start(config).await;
         let manifest = change(&crate::runs::stage::WEB.replace("replicas: 11", "replicas: 3"));
         sandbox.apply_yaml(&manifest).await.unwrap();
@@ -141,7 +141,7 @@ impl Cluster {
 
     /// Asserts that no pod was resized and that no record or lease exists.
     #[track_caller]
-    pub fn is_untouched(&self) {
+    pub fn assert_untouched(&self) {
         let view = self.sandbox.view();
         for pod in view.list("pods", "shop") {
             assert_eq!(pod["spec"]["containers"][0]["resources"]["requests"]["cpu"], "100m");

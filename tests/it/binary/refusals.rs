@@ -1,25 +1,25 @@
 //! Preflight checks for runtime heaps and operator-owned workloads, against the sandbox.
 
-use kapr::sandbox::Denied;
+use kapr::sandbox::DenyRule;
 use serde_json::{Value, json};
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 
 const IMAGE: &str = "        image: kapr.test/busybox:1\n";
 
 /// The pods have a memory limit of 128Mi.
-async fn started_with(desk: &Desk, container: &str) -> Cluster {
+async fn started_with(desk: &TestDir, container: &str) -> Cluster {
     Cluster::with(desk, |manifest| manifest.replace(IMAGE, &format!("{IMAGE}{container}"))).await
 }
 
-fn run(desk: &Desk, verb: &str, limit: &str, more: &[&str]) -> Ended {
+fn run(desk: &TestDir, verb: &str, limit: &str, more: &[&str]) -> CommandOutput {
     let set = format!("--set=app=limits.memory={limit},requests.memory=32Mi");
     desk.run(&[&[verb, "deploy/web", "-n", "shop", &set], more].concat())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let options = "        env: [{name: JAVA_TOOL_OPTIONS, value: \"-Dtoken=hunter2 -Xmx100m\"}]\n";
     let cluster = started_with(&desk, options).await;
 
@@ -44,24 +44,24 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
     for ended in [refused, planned, shown] {
         assert!(!format!("{ended:?}").contains("hunter2"), "{ended:?}");
     }
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raised_limit_does_not_grow_the_heap() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = started_with(&desk, "        args: [\"--max-old-space-size=64\"]\n").await;
     let planned = run(&desk, "plan", "256Mi", &["-o", "json"]);
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     let want = "container app: Node.js read its limit at startup and will not use the increase: the heap stays at 64Mi \
                 (--max-old-space-size)";
     assert_eq!(plan["notes"], json!([want]));
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_are_read_in_config_maps_and_never_in_secrets() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let env = "        envFrom: [{configMapRef: {name: settings}}]\n        env:\n        - name: _JAVA_OPTIONS\n          \
                valueFrom: {secretKeyRef: {name: hidden, key: options, optional: true}}\n";
     let map = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: shop}\ndata: {GOMEMLIMIT: 100MiB}\n";
@@ -79,7 +79,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     assert_eq!(plan["notes"], json!([want, kapr::core::startup::preflight::NOT_TESTED]));
     // `plan` works without permission to read ConfigMaps.
-    cluster.sandbox.deny(vec![Denied::new("get", "", "configmaps", "")]);
+    cluster.sandbox.deny(vec![DenyRule::new("get", "", "configmaps", "")]);
     let planned = run(&desk, "plan", "126Mi", &[]);
     assert!(
         planned.stdout.contains("envFrom comes from a ConfigMap that cannot be read: it is unknown"),
@@ -97,7 +97,7 @@ fn owned_by(version: &str, kind: &str) -> impl Fn(&str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_owned_workload_is_refused() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::with(&desk, owned_by("postgresql.cnpg.io/v1", "Pooler")).await;
     let run = |args: &[&str]| desk.run(&[args, &["-n", "shop"]].concat());
     let words = ["deployment/web belongs to Pooler hello", "spec.template.spec.containers[].resources of Pooler hello"];
@@ -110,16 +110,16 @@ async fn an_operator_owned_workload_is_refused() {
     assert_eq!(plan["owner"]["writes"]["by"], "CloudNativePG");
     // kapr does not support this kind.
     run(&["rollout", "cloneset/shop", set]).refused(7, &["OpenKruise writes the resources of its pods"]);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unknown_owner_is_a_warning() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::with(&desk, owned_by("example.com/v1", "Widget")).await;
     let planned = desk.run(&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--exit-code"]);
     assert_eq!(planned.code, Some(10), "{planned:?}");
     let want = "note       deployment/web belongs to Widget hello (example.com), whose controller may overwrite its template\n";
     assert!(planned.stdout.contains(want), "{}", planned.stdout);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }

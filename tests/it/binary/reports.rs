@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::process::{Cluster, Desk, harmless};
+use super::process::{Cluster, TestDir, assert_printable};
 
 const QUICK: [&str; 5] = ["--steps=1,100%", "--pause=0s", "--min-ready=1s", "--yes", "--reason=<script>"];
 
@@ -23,7 +23,7 @@ spec:
       - {name: proxy, image: 'kapr.test/busybox:1', resources: {requests: {cpu: 50m}}}
 ";
 
-async fn two_runs(desk: &Desk) -> Cluster {
+async fn two_runs(desk: &TestDir) -> Cluster {
     let cluster = Cluster::start(desk).await;
     cluster.sandbox.apply_yaml(API).await.unwrap();
     let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "api") == 2);
@@ -36,7 +36,7 @@ async fn two_runs(desk: &Desk) -> Cluster {
     cluster
 }
 
-fn json(desk: &Desk, args: &[&str]) -> Value {
+fn json(desk: &TestDir, args: &[&str]) -> Value {
     let ended = desk.run(&[args, &["-n", "shop", "-o", "json"]].concat());
     assert_eq!(ended.code, Some(0), "{ended:?}");
     serde_json::from_str(&ended.stdout).unwrap()
@@ -66,7 +66,7 @@ fn summed(history: &Value) -> [u64; 4] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn totals_are_the_sum_of_the_histories() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = two_runs(&desk).await;
     let histories = ["deploy/web", "deploy/api"].map(|name| summed(&json(&desk, &["history", name])));
     let want = [0, 1, 2, 3].map(|at| histories[0][at] + histories[1][at]);
@@ -85,7 +85,7 @@ async fn totals_are_the_sum_of_the_histories() {
     {
         assert!(page.stdout.contains(word), "no {word:?} in {}", page.stdout);
     }
-    harmless(&page.stdout);
+    assert_printable(&page.stdout);
     let text = desk.run(&["report", "-A", "-o", "markdown"]);
     assert!(text.stdout.contains("2 of 2 workloads have new values."), "{text:?}");
     desk.run(&["report", "deploy/web", "-n", "shop", "--run=7"])
@@ -94,7 +94,7 @@ async fn totals_are_the_sum_of_the_histories() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_report_requests_get_clear_errors() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let refused =
         |args: &[&str], code, words: &[&str]| desk.run(&[args, &["-n", "shop"]].concat()).refused(code, words);
@@ -115,5 +115,5 @@ async fn invalid_report_requests_get_clear_errors() {
     for verb in ["history", "status", "plan", "rollout"] {
         refused(&[verb, "deploy/web", "-o", "markdown"], 2, &[words]);
     }
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }

@@ -1,27 +1,27 @@
 //! Missing permissions, as reported by `check` and the preflight together with the RBAC manifests that grant them.
 
-use kapr::sandbox::Denied;
+use kapr::sandbox::DenyRule;
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 const ROLLOUT: [&str; 6] = ["rollout", "deploy/web", "-n", "shop", "--yes", "--set=app=requests.cpu=150m"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn budgets_have_to_be_readable_where_containers_restart() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let restarting = "image: a\n        resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]";
     let cluster = Cluster::with(&desk, |web| web.replace("image: kapr.test/busybox:1", restarting)).await;
-    cluster.sandbox.deny(vec![Denied::new("list", "policy", "poddisruptionbudgets", "")]);
+    cluster.sandbox.deny(vec![DenyRule::new("list", "policy", "poddisruptionbudgets", "")]);
     let checked = desk.run(&["check", "-n", "shop"]);
     assert_eq!(checked.code, Some(0), "{checked:?}");
     assert!(checked.stdout.contains("without it, resizes that restart containers are refused"), "{}", checked.stdout);
     desk.run(&ROLLOUT).refused(7, &["would restart", "cannot be read", "poddisruptionbudgets", "kind: RoleBinding"]);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_reports_a_denied_revision() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let huge = "--set=app=requests.cpu=500";
     let plan = ["plan", "deploy/web", "-n", "shop", huge, "--exit-code"];
@@ -45,14 +45,14 @@ async fn a_plan_reports_a_denied_revision() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_permissions_are_listed_with_rbac_manifests() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let denied = [
         ("patch", "", "pods", "resize"),
         ("create", "coordination.k8s.io", "leases", ""),
         ("list", "policy", "poddisruptionbudgets", ""),
     ];
-    cluster.sandbox.deny(denied.map(|(verb, group, resource, sub)| Denied::new(verb, group, resource, sub)).to_vec());
+    cluster.sandbox.deny(denied.map(|(verb, group, resource, sub)| DenyRule::new(verb, group, resource, sub)).to_vec());
 
     let checked = desk.run(&["check", "-n", "shop"]);
     assert_eq!(checked.code, Some(7));
@@ -78,12 +78,12 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
         );
         assert!(!refused.stderr.contains("poddisruptionbudgets"), "optional: {}", refused.stderr);
     }
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_namespace_fails_the_check() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = Cluster::start(&desk).await;
     let checked = desk.run(&["check", "-n", "nosuch"]);
     assert_eq!(checked.code, Some(7), "{checked:?}");

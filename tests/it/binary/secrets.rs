@@ -10,16 +10,16 @@ use serde_json::Value;
 use wiremock::matchers::header;
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 use crate::eventually::eventually;
 use crate::metrics::by_url;
-use crate::tls::Front;
+use crate::tls::TlsTerminator;
 
 /// Occurs in every secret in this file, and nowhere else.
 const MARK: &str = "hunter2";
 
 #[track_caller]
-fn assert_no_secret(ended: &Ended) {
+fn assert_no_secret(ended: &CommandOutput) {
     for text in [&ended.stdout, &ended.stderr] {
         assert!(!text.contains(MARK), "{text}");
         // The base64 forms that a header would carry.
@@ -54,9 +54,9 @@ const BASIC: &str = "    username: ann\n    password: hunter2-password\n";
 #[case::flag("    {}\n", &["--token=hunter2-flag"])]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case] flags: &[&str]) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
-    let front = Front::before(cluster.served.address()).await;
+    let front = TlsTerminator::start(cluster.served.address()).await;
     let (address, authority) = (front.address, front.authority.data());
     desk.put("config", config(&format!("server: 'https://{address}', certificate-authority-data: {authority}"), user));
     desk.put(
@@ -127,7 +127,7 @@ fn unpacked(object: &Value) -> String {
 #[case::plugin_with_a_wrong_end(&plugin("echo '{\"status\":{\"token\":\"hunter2\",\"expirationTimestamp\":\"hunter2\"}}'"))]
 #[case::plugin_with_a_wrong_certificate(&plugin("echo '{\"status\":{\"clientCertificateData\":\"hunter2\",\"clientKeyData\":\"hunter2\"}}'"))]
 fn a_login_that_fails_quotes_nothing(#[case] user: &str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     desk.put("config", config("server: 'https://127.0.0.1:1'", user));
     for verbosity in [0, 6, 9] {
         let level = format!("-v={verbosity}");
@@ -143,7 +143,7 @@ fn a_login_that_fails_quotes_nothing(#[case] user: &str) {
 #[case::server_with_a_query("http://127.0.0.1:1/?token=hunter2")]
 #[case::slash_in_the_password("http://ann:hunt/er2hunter2@127.0.0.1:1")]
 fn an_address_is_shown_without_its_secrets(#[case] server: &str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     desk.put("config", config(&format!("server: '{server}'"), BEARER));
     for line in [&["status", "-v=9"][..], &["check", "-v=9"], &["check", "-o", "json"]] {
         assert_no_secret(&desk.run(line));
@@ -158,7 +158,7 @@ fn an_address_is_shown_without_its_secrets(#[case] server: &str) {
 /// These commands print the Prometheus settings.
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_settings_have_no_secrets() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = Cluster::start(&desk).await;
     let settings = ["-n=shop", "--set=app=requests.cpu=150m", "--prometheus-url=http://ann:hunter2@127.0.0.1:1"];
     for line in [&["plan", "deploy/web", "-o=json"][..], &["job", "deploy/web"]] {
@@ -184,7 +184,7 @@ pub async fn scraped(prometheus: &str) {
     let prometheus = by_url(prometheus, |_| {});
     let query = "container_memory_working_set_bytes{namespace=\"shop\"}[1m]";
     eventually("several samples per pod", async || {
-        let series = prometheus.ask(query, Timestamp::now()).await.unwrap().series;
+        let series = prometheus.instant_query(query, Timestamp::now()).await.unwrap().series;
         (series.len() == 3 && series.iter().all(|series| series.trace.samples > 3)).then_some(())
     })
     .await;
@@ -194,7 +194,7 @@ pub async fn scraped(prometheus: &str) {
 /// all later output.
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_credentials_are_used_but_never_stored() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
     let address = cluster.served.address().to_string();

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use rstest::rstest;
 
-use super::process::Desk;
+use super::process::TestDir;
 
 /// Serves these bytes on every connection, then closes it.
 fn answering(bytes: Vec<u8>) -> SocketAddr {
@@ -67,7 +67,7 @@ const JSON: &str = "Content-Type: application/json";
     "cannot read the server version: a"
 )]
 fn not_an_api_server(#[case] answer: Vec<u8>, #[case] words: &str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let server = format!("http://{}", answering(answer));
     for command in [&["status"][..], &["plan", "deploy/web", "--set=a=requests.cpu=1"], &["resume", "deploy/web"]] {
         let ended = desk.run(&[command, &["--server", &server, IMPATIENT]].concat());
@@ -77,7 +77,7 @@ fn not_an_api_server(#[case] answer: Vec<u8>, #[case] words: &str) {
     let checked = desk.run(&["check", "--server", &server, IMPATIENT]);
     assert_eq!(checked.code, Some(7));
     assert!(checked.stdout.contains(words), "{}", checked.stdout);
-    super::process::harmless(&checked.stdout);
+    super::process::assert_printable(&checked.stdout);
 }
 
 #[rstest]
@@ -91,7 +91,7 @@ fn not_an_api_server(#[case] answer: Vec<u8>, #[case] words: &str) {
 )]
 #[case::credentials("http://ann:hunter2@127.0.0.1:1", 1, "cannot reach the API server http://127.0.0.1:1")]
 fn addresses(#[case] server: &str, #[case] code: i32, #[case] words: &str) {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let ended = desk.run(&["status", "-v=9", "--server", server]);
     assert_eq!(ended.code, Some(code), "{ended:?}");
     assert!(ended.stderr.contains(words), "{}", ended.stderr);
@@ -100,12 +100,12 @@ fn addresses(#[case] server: &str, #[case] code: i32, #[case] words: &str) {
 
 #[test]
 fn a_version_cannot_draw_on_the_terminal() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let body = r#"{"major":"1","minor":"37","gitVersion":"v1.37.2\u001b[2J\nforged\u202e","platform":"x"}"#;
     let server = format!("http://{}", answering(http("200 OK", JSON, body)));
     let checked = desk.run(&["check", "--server", &server]);
     assert!(checked.stdout.contains("server version v1.37.2\n"), "{}", checked.stdout);
-    super::process::harmless(&checked.stdout);
+    super::process::assert_printable(&checked.stdout);
     // A response that is not an access review must not be reported as a denial.
     assert!(!checked.stdout.contains("no permission to"), "{}", checked.stdout);
 }

@@ -3,12 +3,12 @@
 use std::process::Command;
 use std::time::Duration;
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 
 /// `timeout` signals both the process and its process group.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_rapid_signals_stop_gracefully() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=1m", "--yes", "-o", "json", "-n", "shop"];
     let args = [&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &flags[..]].concat();
@@ -20,7 +20,7 @@ async fn two_rapid_signals_stop_gracefully() {
     assert!(begun.await.is_ok(), "the run has begun");
     let both = format!("kill -INT {0}; kill -TERM {0}", child.id());
     assert!(Command::new("sh").args(["-c", &both]).status().unwrap().success());
-    let ended = Ended::from(child.wait_with_output().unwrap());
+    let ended = CommandOutput::from(child.wait_with_output().unwrap());
     assert!(matches!(ended.code, Some(130 | 143)), "{ended:?}");
     // A graceful stop prints a result and releases the lease.
     assert!(ended.stdout.lines().last().unwrap().contains("\"outcome\":\"Interrupted\""), "{}", ended.stdout);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 const AUTOSCALER: &str = "
 apiVersion: autoscaling.k8s.io/v1
@@ -20,7 +20,7 @@ status:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vertical_pod_autoscaler_is_a_source() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     cluster.sandbox.apply_yaml(AUTOSCALER).await.unwrap();
     desk.run(&["plan", "-n", "shop", "--from", "vpa/web"]).refused(7, &["no recommendation in its status yet"]);
@@ -41,13 +41,13 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     run(&["revision", "--from", "vpa/web"]).refused(2, &["this command runs offline"]);
     let set = ["--set", "app=requests.cpu=1"];
     run(&[&["rollout", "deploy/web", "--follow"], &set[..]].concat()).refused(2, &["--follow requires a source"]);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 /// The VPA also fits its values to the LimitRange before applying them.
 #[tokio::test(flavor = "multi_thread")]
 async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let range = "{apiVersion: v1, kind: LimitRange, metadata: {name: most, namespace: shop}, \
                  spec: {limits: [{type: Container, default: {cpu: '1'}, max: {cpu: '1', memory: 160Mi}}]}}";
@@ -64,7 +64,7 @@ async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follow_supersedes_a_run_when_the_source_changes() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     let file = |cpu: &str| {
         format!(
@@ -88,7 +88,7 @@ async fn follow_supersedes_a_run_when_the_source_changes() {
     assert!(at("170m").await.is_ok(), "the new recommendation was taken up");
     let kill = std::process::Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap();
     assert!(kill.success());
-    let ended = super::process::Ended::from(child.wait_with_output().unwrap());
+    let ended = super::process::CommandOutput::from(child.wait_with_output().unwrap());
     assert_eq!(ended.code, Some(130), "{ended:?}");
     assert!(ended.stdout.contains("superseding this run"), "{}", ended.stdout);
     let started = ended.stdout.lines().filter(|line| line.contains("\"kind\":\"Started\"")).collect::<Vec<_>>();

@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use super::process::{Cluster, Desk, Ended};
+use super::process::{Cluster, CommandOutput, TestDir};
 
 const CUT: &str = "deployment/web -n shop --set limits.memory=100Mi --steps=100% --pause=0s --min-ready=0s";
 
-fn kapr(desk: &Desk, line: &str) -> Ended {
+fn kapr(desk: &TestDir, line: &str) -> CommandOutput {
     desk.run(&line.split(' ').collect::<Vec<_>>())
 }
 
@@ -20,7 +20,7 @@ fn assert_says(text: &str, phrases: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsafe_modes_are_refused_before_any_write() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster =
         Cluster::with(&desk, |web| web.replace("replicas: 3", "replicas: 3\n  strategy: {type: Recreate}")).await;
     kapr(&desk, &format!("rollout {CUT} --verify-startup -y")).refused(7, &["Recreate", "--verify-startup=replace"]);
@@ -32,12 +32,12 @@ async fn unsafe_modes_are_refused_before_any_write() {
     }
     let job = kapr(&desk, &format!("job {CUT} --verify-startup=replace --persist=adopt"));
     assert_says(&job.stdout, &["verifyStartup", "pods/eviction"]);
-    cluster.is_untouched();
+    cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = Cluster::start(&desk).await;
     for line in [format!("plan {CUT}"), format!("plan {CUT} --parallel=2"), format!("rollout {CUT} -y")] {
         assert_says(&kapr(&desk, &line).stdout, &["startup was not tested", "--verify-startup"]);
@@ -47,7 +47,7 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
     assert_says(&kapr(&desk, "report deployment/web -n shop -o markdown").stdout, &checks);
 
     let pod = cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap().to_owned();
-    cluster.sandbox.kill_for_memory("shop", &pod);
+    cluster.sandbox.oom_kill("shop", &pod);
     assert!(Command::new("git").args(["init", "--quiet"]).current_dir(desk.dir.path()).status().unwrap().success());
     for line in [
         "adopt deployment/web -n shop -y",
@@ -70,7 +70,7 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_requested_check_is_never_skipped_silently() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let _cluster = Cluster::start(&desk).await;
     let interrupted = kapr(&desk, &format!("rollout {CUT} --steps=1,100% --pause=10m --timeout=5s -y"));
     assert_eq!(interrupted.code, Some(5), "{interrupted:?}");

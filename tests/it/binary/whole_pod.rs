@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::process::{Cluster, Desk};
+use super::process::{Cluster, TestDir};
 
 /// A cluster whose template has these pod-level resources.
-async fn cluster(desk: &Desk, own: &str) -> Cluster {
+async fn cluster(desk: &TestDir, own: &str) -> Cluster {
     let own = format!("      resources: {own}\n      containers:\n");
     Cluster::with(desk, |manifest| manifest.replace("      containers:\n", &own)).await
 }
@@ -19,7 +19,7 @@ fn own(cluster: &Cluster) -> Vec<[Value; 2]> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defaulted_values_follow_a_resize_and_its_rollback() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = cluster(&desk, "{limits: {memory: 256Mi}}").await;
     let run = |args: &[&str]| desk.run(&[args, &["deploy/web", "-n", "shop"]].concat());
     let with = |cpu: &str| json!({"limits": {"memory": "256Mi"}, "requests": {"cpu": cpu, "memory": "64Mi"}});
@@ -27,16 +27,16 @@ async fn defaulted_values_follow_a_resize_and_its_rollback() {
     is("100m");
 
     let planned = run(&["plan", "--set=app=requests.cpu=150m"]);
-    let told = "pod-level: requests.cpu 100m → 150m, requests.memory 64Mi, limits.memory 256Mi\n";
-    assert!(planned.stdout.contains(told), "{}", planned.stdout);
+    let reported = "pod-level: requests.cpu 100m → 150m, requests.memory 64Mi, limits.memory 256Mi\n";
+    assert!(planned.stdout.contains(reported), "{}", planned.stdout);
     let fast = ["--yes", "--steps=1,100%", "--pause=0s", "--min-ready=0s"];
     for cpu in ["150m", "50m"] {
         let ran = run(&[&["rollout", &format!("--set=app=requests.cpu={cpu}")], &fast[..]].concat());
         assert_eq!(ran.code, Some(0), "{}", ran.stderr);
         is(cpu);
         let status = run(&["status"]);
-        let told = format!("3 pods: requests.cpu {cpu}, requests.memory 64Mi, limits.memory 256Mi\n");
-        assert!(status.stdout.contains(&told), "{}", status.stdout);
+        let reported = format!("3 pods: requests.cpu {cpu}, requests.memory 64Mi, limits.memory 256Mi\n");
+        assert!(status.stdout.contains(&reported), "{}", status.stdout);
         let undone = run(&["rollback", "--yes"]);
         assert_eq!(undone.code, Some(0), "{}", undone.stderr);
         is("100m");
@@ -45,7 +45,7 @@ async fn defaulted_values_follow_a_resize_and_its_rollback() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn template_values_are_kept_and_bound_the_resize() {
-    let desk = Desk::new();
+    let desk = TestDir::new();
     let cluster = cluster(&desk, "{requests: {cpu: 200m}, limits: {memory: 256Mi}}").await;
     let rollout = |set: &str| {
         desk.run(&["rollout", "deploy/web", "-n", "shop", "--yes", "--steps=100%", "--pause=0s", "--min-ready=0s", set])
@@ -61,7 +61,7 @@ async fn template_values_are_kept_and_bound_the_resize() {
         7,
         &["would need requests.cpu 250m for all of its containers, but the pod-level value is requests.cpu 200m"],
     );
-    cluster.is_untouched();
+    cluster.assert_untouched();
     let before = own(&cluster);
     let ran = rollout("--set=app=requests.cpu=50m");
     assert_eq!(ran.code, Some(0), "{}", ran.stderr);

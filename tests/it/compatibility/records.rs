@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kapr::core::history::chapters;
-use kapr::core::journal::{Append, Folded, Record};
-use kapr::core::status::Operator;
+use kapr::core::history::history_entries;
+use kapr::core::journal::{Append, CompactedHistory, Record};
+use kapr::core::status::LeaseHolder;
 use rstest::rstest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,13 +25,13 @@ fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> T {
 fn a_stored_record_is_read_completely(#[case] format: u32, #[case] outcomes: &[&str], #[case] denied: usize) {
     let text = std::fs::read_to_string(format!("tests/fixtures/records/format-{format}.json")).unwrap();
     let mut data = serde_json::from_str::<BTreeMap<String, Value>>(&text).unwrap();
-    let folded = data.remove("folded").as_ref().map(round_trip::<Folded>).unwrap_or_default();
+    let folded = data.remove("folded").as_ref().map(round_trip::<CompactedHistory>).unwrap_or_default();
     let appends = data.values().map(round_trip::<Append>).collect::<Vec<_>>();
     let rewritten = appends.iter().map(|append| Append::new(append.at, append.by.clone(), append.entries.clone()));
     assert_eq!(rewritten.map(|append| append.schema).max(), Some(format));
 
-    let record = Record::fold(folded, appends).unwrap();
-    let runs = chapters(&record, &Operator::Nobody, jiff::Timestamp::UNIX_EPOCH);
+    let record = Record::replay(folded, appends).unwrap();
+    let runs = history_entries(&record, &LeaseHolder::Vacant, jiff::Timestamp::UNIX_EPOCH);
     assert_eq!(runs.iter().map(|run| run.state).collect::<Vec<_>>(), outcomes);
-    assert_eq!(record.folded.denied.len(), denied);
+    assert_eq!(record.compacted.denied.len(), denied);
 }

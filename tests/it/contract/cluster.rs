@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::eventually::eventually;
 
 /// Timeout for any wait.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 pub struct Cluster {
     pub client: kube::Client,
@@ -97,7 +97,7 @@ impl Cluster {
     }
 
     /// Creates an object in this namespace.
-    pub async fn create(&self, object: Value) -> Result<Value, Refusal> {
+    pub async fn create(&self, object: Value) -> Result<Value, ApiErrorResponse> {
         let path = self.collection(&object);
         self.send("POST", &path, "application/json", &object).await
     }
@@ -115,12 +115,24 @@ impl Cluster {
     }
 
     /// Sends one request and parses an error response.
-    pub async fn send(&self, method: &str, path: &str, content_type: &str, body: &Value) -> Result<Value, Refusal> {
+    pub async fn send(
+        &self,
+        method: &str,
+        path: &str,
+        content_type: &str,
+        body: &Value,
+    ) -> Result<Value, ApiErrorResponse> {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         self.send_bytes(method, path, content_type, body).await
     }
 
-    pub async fn send_bytes(&self, method: &str, path: &str, kind: &str, body: Vec<u8>) -> Result<Value, Refusal> {
+    pub async fn send_bytes(
+        &self,
+        method: &str,
+        path: &str,
+        kind: &str,
+        body: Vec<u8>,
+    ) -> Result<Value, ApiErrorResponse> {
         let request = http::Request::builder()
             .method(method)
             .uri(path)
@@ -132,11 +144,11 @@ impl Cluster {
         let code = response.status().as_u16();
         let bytes = http_body_util::BodyExt::collect(response.into_body()).await.expect("a body").to_bytes();
         let value: Value = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
-        if code < 400 { Ok(value) } else { Err(Refusal { code, status: value }) }
+        if code < 400 { Ok(value) } else { Err(ApiErrorResponse { code, status: value }) }
     }
 
     /// A strategic merge patch of `/resize`.
-    pub async fn resize(&self, name: &str, patch: &Value) -> Result<Value, Refusal> {
+    pub async fn resize(&self, name: &str, patch: &Value) -> Result<Value, ApiErrorResponse> {
         let path = self.pod_path(&format!("{name}/resize"));
         self.send("PATCH", &path, "application/strategic-merge-patch+json", patch).await
     }
@@ -167,7 +179,7 @@ impl Cluster {
             }
             panic!("the watch of {name} ended");
         };
-        let found = tokio::time::timeout(PATIENCE, wait).await;
+        let found = tokio::time::timeout(TIMEOUT, wait).await;
         let seen = seen.into_inner().expect("a lock");
         match found {
             Ok(pod) => (pod, seen),
@@ -186,12 +198,12 @@ impl Cluster {
 
 /// An API error response.
 #[derive(Debug)]
-pub struct Refusal {
+pub struct ApiErrorResponse {
     pub code: u16,
     pub status: Value,
 }
 
-impl Refusal {
+impl ApiErrorResponse {
     pub fn reason(&self) -> &str {
         self.status["reason"].as_str().unwrap_or_default()
     }

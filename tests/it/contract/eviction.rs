@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Refusal, burstable};
+use super::cluster::{ApiErrorResponse, Cluster, burstable};
 use super::objects::wait_for;
 
 async fn budget(cluster: &Cluster, min: usize, allowed: u64) {
@@ -14,7 +14,7 @@ async fn budget(cluster: &Cluster, min: usize, allowed: u64) {
     wait_for(cluster, &path, is_ready).await;
 }
 
-async fn evict(cluster: &Cluster, name: &str, options: Value) -> Result<Value, Refusal> {
+async fn evict(cluster: &Cluster, name: &str, options: Value) -> Result<Value, ApiErrorResponse> {
     let body = json!({"apiVersion": "policy/v1", "kind": "Eviction",
         "metadata": {"name": name, "namespace": cluster.namespace}, "deleteOptions": options});
     cluster.send("POST", &cluster.pod_path(&format!("{name}/eviction")), "application/json", &body).await

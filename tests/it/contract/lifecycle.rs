@@ -4,14 +4,14 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Refusal, burstable, pod};
+use super::cluster::{ApiErrorResponse, Cluster, burstable, pod};
 use crate::eventually::eventually;
 
 const GROUP: &str = "/apis/lifecycle.k8s.io/v1alpha1";
 const UID: &str = "11111111-1111-4111-8111-111111111111";
 pub const A: &str = "a.example.com/x";
 pub const B: &str = "b.example.com/x";
-pub const LAST: &str = "imperative-eviction.k8s.io/evictor";
+pub const EVICTOR: &str = "imperative-eviction.k8s.io/evictor";
 const APPLY: &str = "application/apply-patch+yaml";
 
 pub fn path(cluster: &Cluster, rest: &str) -> String {
@@ -32,7 +32,7 @@ pub fn named(kind: &str, name: &str, mut rest: Value) -> Value {
 }
 
 /// Applies to an Eviction (`e`) or its status (`e/status`) as `manager`.
-pub async fn apply(cluster: &Cluster, rest: &str, manager: &str, body: Value) -> Result<Value, Refusal> {
+pub async fn apply(cluster: &Cluster, rest: &str, manager: &str, body: Value) -> Result<Value, ApiErrorResponse> {
     let name = rest.split('/').next().unwrap_or(rest);
     let path = path(cluster, &format!("evictions/{rest}?fieldManager={manager}"));
     cluster.send("PATCH", &path, APPLY, &named("Eviction", name, body)).await
@@ -49,12 +49,12 @@ fn conditions(failed: &str, reason: &str) -> Value {
 
 /// The complete status that a driver writes.
 fn status(states: [&str; 3], started: [Option<&str>; 3], failed: &str) -> Value {
-    let targets: Vec<Value> = [(A, 1001), (B, 1000), (LAST, 100)]
+    let targets: Vec<Value> = [(A, 1001), (B, 1000), (EVICTOR, 100)]
         .iter()
         .zip(states)
         .map(|((name, priority), state)| json!({"name": name, "priority": priority, "state": state}))
         .collect();
-    let reports: Vec<Value> = [A, B, LAST]
+    let reports: Vec<Value> = [A, B, EVICTOR]
         .iter()
         .zip(started)
         .map(|(name, start)| start.map_or(json!({"name": name}), |start| json!({"name": name, "startTime": start})))
@@ -80,7 +80,7 @@ async fn begun(cluster: &Cluster) -> String {
 }
 
 #[track_caller]
-fn refused(answer: Result<Value, Refusal>, code: u16, words: &str) {
+fn refused(answer: Result<Value, ApiErrorResponse>, code: u16, words: &str) {
     let refusal = answer.expect_err(words);
     assert_eq!(refusal.code, code, "{refusal:?}");
     assert!(refusal.message().ends_with(words), "expected the end\n{words}\nin\n{}", refusal.message());
@@ -194,9 +194,9 @@ pub async fn reports_of_a_responder(cluster: &Cluster) {
     refused(say(B, json!({"heartbeatTime": now})).await, 422, "field is immutable");
     let words = "must be the same length as status.targetResponders and contain the same keys";
     refused(say("c.example.com/x", json!({"heartbeatTime": now})).await, 422, words);
-    let said = say(A, json!({"heartbeatTime": now, "expectedCompletionTime": time(600), "message": "half"})).await;
-    let said = &said.expect("a report")["status"]["responders"][0];
-    assert_eq!((&said["message"], &said["startTime"]), (&json!("half"), &json!(start)));
+    let output = say(A, json!({"heartbeatTime": now, "expectedCompletionTime": time(600), "message": "half"})).await;
+    let output = &output.expect("a report")["status"]["responders"][0];
+    assert_eq!((&output["message"], &output["startTime"]), (&json!("half"), &json!(start)));
     refused(say(A, json!({"message": "half"})).await, 422, "heartbeatTime: Required value: is required once set");
     let less = say(A, json!({"heartbeatTime": now})).await.expect("omitted fields are removed");
     assert_eq!(less["status"]["responders"][0], json!({"name": A, "startTime": start, "heartbeatTime": now}));

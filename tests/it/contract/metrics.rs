@@ -6,30 +6,30 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kapr::cluster::connect::Connection;
-use kapr::cluster::seen_pod::{Names, SeenPod};
+use kapr::cluster::seen_pod::{PartialPod, StringInterner};
 use kapr::cluster::translate::pod_view;
 use kapr::core::analysis::decimal::Decimal;
-use kapr::core::analysis::evaluator::{Evaluator, evaluators, read};
-use kapr::core::analysis::expected::{Canary, Expected};
+use kapr::core::analysis::evaluator::{Evaluator, evaluators, read_samples};
+use kapr::core::analysis::expected::{CanaryPod, ExpectedPods};
 use kapr::core::analysis::policy::AnalysisPolicy;
-use kapr::core::analysis::sample::State;
-use kapr::core::analysis::selector::{Selector, Whose};
-use kapr::core::analysis::source::{PrometheusSource, Via};
+use kapr::core::analysis::sample::SampleState;
+use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
+use kapr::core::analysis::source::{PrometheusSource, ServiceTransport};
 use kapr::core::analysis::window::Window;
 use kapr::core::pod::{PodUid, PodView};
 use kapr::core::workload::{WorkloadKind, WorkloadRef};
-use kapr::metrics::{Metrics as _, Problem, Prometheus, connect};
+use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, connect};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, PATIENCE};
-use crate::metrics::{Inside, by_url};
+use super::cluster::{Cluster, TIMEOUT};
+use crate::metrics::{SandboxTransport, by_url};
 
 const LOOKBACK: Duration = Duration::from_secs(30);
 
 fn prometheus(cluster: &Cluster) -> Prometheus {
     if let Some(sandbox) = &cluster.sandbox {
         sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
-        return Inside::prometheus(sandbox);
+        return SandboxTransport::prometheus(sandbox);
     }
     by_url(&real_url(), |_| {})
 }
@@ -61,7 +61,11 @@ fn throttling() -> Box<dyn Evaluator> {
 fn queries(cluster: &Cluster) -> Vec<String> {
     let workload = workload(cluster);
     let source = PrometheusSource::default();
-    throttling().queries(&Selector { whose: Whose::Workload(&workload), source: &source, lookback: LOOKBACK })
+    throttling().queries(&SeriesSelector {
+        scope: SelectorScope::Workload(&workload),
+        source: &source,
+        lookback: LOOKBACK,
+    })
 }
 
 fn workload(cluster: &Cluster) -> WorkloadRef {
@@ -69,10 +73,10 @@ fn workload(cluster: &Cluster) -> WorkloadRef {
 }
 
 /// Each pod's sample state at `end`, by name.
-async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> BTreeMap<String, State> {
+async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> BTreeMap<String, SampleState> {
     let pods = cluster.pods().list(&kube::api::ListParams::default()).await.expect("pods");
-    let names = Names::default();
-    let seen = |pod| serde_json::from_value::<SeenPod>(serde_json::to_value(pod).expect("json")).expect("a pod");
+    let names = StringInterner::default();
+    let seen = |pod| serde_json::from_value::<PartialPod>(serde_json::to_value(pod).expect("json")).expect("a pod");
     let views = pods.items.iter().filter_map(|pod| pod_view(&seen(pod), &names));
     let views = views.map(|view| (view.uid.clone(), view)).collect::<BTreeMap<PodUid, PodView>>();
     let none = BTreeMap::new();
@@ -80,14 +84,14 @@ async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> B
     let named = views.values().map(canary).collect::<Vec<_>>();
     let canaries = named
         .iter()
-        .map(|(uid, name)| (uid, Canary { name: name.as_str(), before: &none, explained: &none }))
+        .map(|(uid, name)| (uid, CanaryPod { name: name.as_str(), restarts_before: &none, resize_restarts: &none }))
         .collect();
     let targeted = ["app".into()].into();
-    let expected = Expected::new(&workload(cluster), &targeted, &canaries, &[].into(), &views);
+    let expected = ExpectedPods::new(&workload(cluster), &targeted, &canaries, &[].into(), &views);
     let lag = Duration::from_secs(3);
     let window = Window { end, lookback: LOOKBACK, interval: Duration::from_secs(1), lag };
-    let answer = prometheus.ask_all(&queries(cluster), end).await.expect("an answer");
-    let samples = read(&*throttling(), &expected, &answer, &window);
+    let answer = prometheus.query_all(&queries(cluster), end).await.expect("an answer");
+    let samples = read_samples(&*throttling(), &expected, &answer, &window);
     samples.into_iter().map(|sample| (sample.name.to_string(), sample.state)).collect()
 }
 
@@ -95,10 +99,10 @@ async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> B
 async fn wait(
     cluster: &Cluster,
     prometheus: &Prometheus,
-    predicate: impl Fn(&BTreeMap<String, State>) -> bool,
-) -> (Timestamp, BTreeMap<String, State>) {
+    predicate: impl Fn(&BTreeMap<String, SampleState>) -> bool,
+) -> (Timestamp, BTreeMap<String, SampleState>) {
     let mut last = BTreeMap::new();
-    for _ in 0..PATIENCE.as_secs() {
+    for _ in 0..TIMEOUT.as_secs() {
         let end = now(prometheus).await;
         last = states(cluster, prometheus, end).await;
         if predicate(&last) {
@@ -110,7 +114,7 @@ async fn wait(
 }
 
 /// The value of `work-0`.
-fn value(states: &BTreeMap<String, State>) -> Option<Decimal> {
+fn value(states: &BTreeMap<String, SampleState>) -> Option<Decimal> {
     Some(states["work-0"].measured()?.value)
 }
 
@@ -126,15 +130,15 @@ pub async fn prometheus_errors(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
     let at = now(&prometheus).await;
     for query in ["up{", "", "up[300s"] {
-        let problem = prometheus.ask(query, at).await.expect_err("no query").problem;
+        let problem = prometheus.instant_query(query, at).await.expect_err("no query").problem;
         assert!(
-            matches!(&problem, Problem::BadQuery(text) if text.contains("invalid parameter \"query\"")),
+            matches!(&problem, MetricsErrorKind::BadQuery(text) if text.contains("invalid parameter \"query\"")),
             "{problem}"
         );
     }
-    let nothing = prometheus.ask("there_is_no_such_metric[1m]", at).await.expect("an answer");
-    assert_eq!(nothing, kapr::core::analysis::series::Answer::default());
-    let scalar = prometheus.ask("time()", at).await.expect("a scalar");
+    let nothing = prometheus.instant_query("there_is_no_such_metric[1m]", at).await.expect("an answer");
+    assert_eq!(nothing, kapr::core::analysis::series::QueryResult::default());
+    let scalar = prometheus.instant_query("time()", at).await.expect("a scalar");
     assert_eq!(scalar.series[0].trace.last.at.as_millisecond(), at.as_millisecond());
 }
 
@@ -145,19 +149,21 @@ pub async fn prometheus_counters(cluster: &Cluster) {
     cluster.pod_of(worker("work-1", &bursts(1), "20m", &limit("400m"))).await;
     cluster.pod_of(worker("work-2", &bursts(1), "20m", &json!({"memory": "16Mi"}))).await;
     cluster.pod_of(worker("work-3", "exec sleep 100000", "0", &limit("40m"))).await;
-    let measured =
-        |states: &BTreeMap<String, State>| ["work-0", "work-1"].iter().all(|pod| states[*pod].measured().is_some());
-    let (_, states) = wait(cluster, &prometheus, |states| measured(states) && states["work-3"] == State::Idle).await;
-    let State::Measured(throttled) = &states["work-0"] else { panic!("{states:?}") };
+    let measured = |states: &BTreeMap<String, SampleState>| {
+        ["work-0", "work-1"].iter().all(|pod| states[*pod].measured().is_some())
+    };
+    let (_, states) =
+        wait(cluster, &prometheus, |states| measured(states) && states["work-3"] == SampleState::Idle).await;
+    let SampleState::Measured(throttled) = &states["work-0"] else { panic!("{states:?}") };
     assert!(throttled.value > decimal("0.3") && throttled.whole > 150, "{throttled:?}");
     assert_eq!(throttled.limit, Some(20));
     assert!(throttled.usage.is_some_and(|usage| usage <= 25), "{throttled:?}");
-    let State::Measured(free) = &states["work-1"] else { panic!("{states:?}") };
+    let SampleState::Measured(free) = &states["work-1"] else { panic!("{states:?}") };
     assert!(free.value < decimal("0.1"), "{free:?}");
-    assert_eq!(states["work-2"], State::NotApplicable);
-    assert_eq!(states["work-3"], State::Idle);
+    assert_eq!(states["work-2"], SampleState::NotApplicable);
+    assert_eq!(states["work-3"], SampleState::Idle);
     // A container without a CPU limit has a usage counter but no CFS period counters.
-    let answer = prometheus.ask_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
+    let answer = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
     let metrics = answer.series.iter().filter(|series| &*series.labels.pod == "work-2");
     let metrics = metrics.map(|series| series.labels.metric.to_string()).collect::<Vec<_>>();
     assert_eq!(metrics, ["container_cpu_usage_seconds_total"]);
@@ -185,10 +191,10 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
     wait(cluster, &prometheus, |states| value(states).is_some()).await;
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "200m"}}}]}});
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
-    wait(cluster, &prometheus, |states| states["work-0"] == State::Restarted).await;
+    wait(cluster, &prometheus, |states| states["work-0"] == SampleState::Restarted).await;
     // The restarted container gets its own series after the next scrape.
-    for _ in 0..PATIENCE.as_secs() {
-        let answer = prometheus.ask_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
+    for _ in 0..TIMEOUT.as_secs() {
+        let answer = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
         let periods = answer.series.iter().filter(|series| &*series.labels.metric == "container_cpu_cfs_periods_total");
         let ids = periods.map(|series| &series.labels.id).collect::<std::collections::BTreeSet<_>>();
         if ids.len() == 2 {
@@ -213,16 +219,16 @@ pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
     let connection = Connection::from_client(cluster.client.clone(), cluster.namespace.as_str());
     let way = |text: String| PrometheusSource {
         service: Some(text.parse().expect("a service")),
-        via: Via::PortForward,
+        via: ServiceTransport::PortForward,
         ..PrometheusSource::default()
     };
     let named = connect(&way(format!("{}/way:web", cluster.namespace)), &connection, &cluster.namespace)
         .expect("settings that work");
     let there = now(&named).await;
-    let answer = named.ask("up", there).await.expect("an answer");
+    let answer = named.instant_query("up", there).await.expect("an answer");
     assert!(!answer.series.is_empty());
     let wrong = connect(&way(format!("{}/way:grpc", cluster.namespace)), &connection, &cluster.namespace)
         .expect("settings that work");
     let problem = wrong.time().await.expect_err("no such port").problem;
-    assert!(matches!(&problem, Problem::Settings(text) if text.contains("has no such port")), "{problem}");
+    assert!(matches!(&problem, MetricsErrorKind::Settings(text) if text.contains("has no such port")), "{problem}");
 }

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams, WatchEvent, WatchParams};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, PATIENCE, burstable, container, cpu, version};
+use super::cluster::{Cluster, TIMEOUT, burstable, container, cpu, version};
 use crate::eventually::eventually;
 
 fn config_map(name: &str, value: &str) -> Value {
@@ -98,7 +98,7 @@ async fn events(cluster: &Cluster, params: WatchParams, version: &str, count: us
         let name = object.metadata.name.clone().unwrap_or_default();
         (kind.to_owned(), name, serde_json::to_value(object).expect("JSON"))
     });
-    tokio::time::timeout(PATIENCE, take.try_collect()).await.expect("in time").expect("a watch event")
+    tokio::time::timeout(TIMEOUT, take.try_collect()).await.expect("in time").expect("a watch event")
 }
 
 pub async fn watch_from_a_version(cluster: &Cluster) {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kapr::core::persist::{Decision, Draft, Order, Persist, Template, decide};
+use kapr::core::persist::{Persist, PersistDecision, PersistRequest, PolicyManifest, TemplateResources, decide};
 use kapr::core::workload::{WorkloadKind, WorkloadRef};
 use serde_json::{Value, json};
 
@@ -40,9 +40,9 @@ fn app(resources: Value, image: &str) -> Value {
 }
 
 /// The policies that kapr generates for `app=requests.cpu=50m`.
-fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &str) -> Vec<Draft> {
+fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &str) -> Vec<PolicyManifest> {
     let target = kapr::source::set::parse_all(&["app=requests.cpu=50m".to_owned()]).unwrap();
-    let order = Order {
+    let order = PersistRequest {
         workload: WorkloadRef {
             kind: WorkloadKind::Deployment,
             namespace: cluster.namespace.clone(),
@@ -53,20 +53,20 @@ fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &
         mode: if new_pod.is_some() { Persist::Pods } else { Persist::AdmissionOnNextPodTemplateChange },
         warn: false,
         by: "ann@test".to_owned(),
-        proven: target.clone(),
+        validated: target.clone(),
         target,
         owners: [owner.to_owned()].into(),
     };
-    let new_pod =
-        new_pod.map(|pod| Template::of(&json!({"metadata": {"uid": "-"}, "spec": {"template": pod}})).unwrap());
-    match decide(&order, &Template::of(workload).unwrap(), new_pod.as_ref(), &[]) {
-        Decision::Write { drafts } => drafts,
+    let new_pod = new_pod
+        .map(|pod| TemplateResources::of(&json!({"metadata": {"uid": "-"}, "spec": {"template": pod}})).unwrap());
+    match decide(&order, &TemplateResources::of(workload).unwrap(), new_pod.as_ref(), &[]) {
+        PersistDecision::Write { drafts } => drafts,
         other => panic!("{other:?}"),
     }
 }
 
 /// Creates a policy and its binding.
-async fn create(cluster: &Cluster, draft: &Draft) {
+async fn create(cluster: &Cluster, draft: &PolicyManifest) {
     let documents: Vec<Value> = serde_saphyr::from_multiple(&draft.text).unwrap();
     for (path, document) in [POLICIES.to_owned(), POLICIES.replace("policies", "policybindings")].iter().zip(&documents)
     {
@@ -74,7 +74,7 @@ async fn create(cluster: &Cluster, draft: &Draft) {
     }
 }
 
-async fn remove(cluster: &Cluster, draft: &Draft) {
+async fn remove(cluster: &Cluster, draft: &PolicyManifest) {
     for path in [POLICIES.to_owned(), POLICIES.replace("policies", "policybindings")] {
         let _ = cluster.send("DELETE", &format!("{path}/{}", draft.name), "application/json", &Value::Null).await;
     }

@@ -119,7 +119,7 @@ pub async fn limit_range(cluster: &Cluster) {
 }
 
 /// Retries a dry run first, because admission reads from a cache that may not have the new rule yet.
-async fn eventually_refused(cluster: &Cluster, path: &str, patch: &Value) -> super::cluster::Refusal {
+async fn eventually_refused(cluster: &Cluster, path: &str, patch: &Value) -> super::cluster::ApiErrorResponse {
     let dry = if path.contains('?') { path.to_owned() } else { format!("{path}?dryRun=All") };
     let dry_run = async || cluster.send("PATCH", &dry, "application/strategic-merge-patch+json", patch).await.err();
     eventually("a refusal", dry_run).await;

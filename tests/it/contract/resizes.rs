@@ -60,13 +60,13 @@ pub async fn dry_run(cluster: &Cluster) {
 }
 
 /// Creates two pods on a 2-CPU node, and resizes the first so that it is deferred.
-async fn crowd(cluster: &Cluster) -> Value {
+async fn defer_a_resize(cluster: &Cluster) -> Value {
     cluster.pod("a", json!({"requests": {"cpu": "10m"}})).await;
     cluster.pod("big", json!({"requests": {"cpu": "800m"}})).await;
     let answer = cluster.resize("a", &cpu("1300m")).await.expect("the resize is accepted");
     // A busy kubelet may write the condition before it updates observedGeneration.
-    let told = |p: &Value| condition(p, "PodResizePending").is_some() && p["status"]["observedGeneration"] == 2;
-    let (pod, seen) = cluster.follow("a", version(&answer), told).await;
+    let reported = |p: &Value| condition(p, "PodResizePending").is_some() && p["status"]["observedGeneration"] == 2;
+    let (pod, seen) = cluster.follow("a", version(&answer), reported).await;
     let pending = condition(&pod, "PodResizePending").expect("just seen");
     assert_eq!(pending["reason"], "Deferred");
     let words = pending["message"].as_str().expect("a message");
@@ -80,7 +80,7 @@ async fn crowd(cluster: &Cluster) -> Value {
 }
 
 pub async fn deferred_until_capacity_is_free(cluster: &Cluster) {
-    crowd(cluster).await;
+    defer_a_resize(cluster).await;
     // Restoring the old values cancels a deferred resize.
     let back = cluster.resize("a", &cpu("10m")).await.expect("the resize is reverted");
     cluster.follow("a", version(&back), |p| p["status"]["observedGeneration"] == 3 && applied(p, "10m")).await;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Refusal, applied, condition, cpu, ready, version};
+use super::cluster::{ApiErrorResponse, Cluster, applied, condition, cpu, ready, version};
 use super::objects::{wait_for, workload};
 use crate::eventually::eventually;
 
@@ -33,7 +33,7 @@ impl<'a> Web<'a> {
         web
     }
 
-    async fn try_patch(&self, patch: &Value) -> Result<Value, Refusal> {
+    async fn try_patch(&self, patch: &Value) -> Result<Value, ApiErrorResponse> {
         self.cluster.send("PATCH", &self.path, STRATEGIC, patch).await
     }
 

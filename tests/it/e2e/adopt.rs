@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 
 use super::Version::{self, V1_34, V1_37, V1_38};
 use super::manifest::{CPU, container, deployment, workload};
-use super::{Place, wait_for};
+use super::{TestNamespace, wait_for};
 
 const SET: &str = "app=requests.cpu=25m";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 /// Pod UIDs and restart counts.
-fn restarts_by_uid(place: &Place) -> Vec<(String, u64)> {
+fn restarts_by_uid(place: &TestNamespace) -> Vec<(String, u64)> {
     place.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
 
@@ -24,7 +24,7 @@ fn changed(manifest: &Value, cpu: &str, image: &str) -> Value {
 }
 
 struct Workload<'a> {
-    place: &'a Place,
+    place: &'a TestNamespace,
     /// Such as `deployment/web`.
     name: String,
 }
@@ -53,7 +53,7 @@ fn a_template_is_adopted_and_rolled_back(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38, V1_37, V1_34)] version: Version,
 ) {
-    let place = Place::open(version, "adopt");
+    let place = TestNamespace::open(version, "adopt");
     let pods = if kind == "DaemonSet" { 1 } else { 3 };
     let manifest = workload(kind, "web", pods, vec![container("app")]);
     place.start(&manifest, pods);
@@ -61,7 +61,7 @@ fn a_template_is_adopted_and_rolled_back(
     let before = restarts_by_uid(&place);
 
     place.rollout(&web.name, SET, &AT_ONCE).expect(0);
-    let ran = place.spawn(&["adopt", &web.name, "--yes", "-o=json"]).end().expect(0);
+    let ran = place.spawn(&["adopt", &web.name, "--yes", "-o=json"]).wait().expect(0);
     assert_eq!(ran.result()["outcome"], "Persisted");
     web.assert_settled("25m");
     // Applying a manifest with the same value changes nothing.
@@ -70,7 +70,7 @@ fn a_template_is_adopted_and_rolled_back(
     assert_eq!(restarts_by_uid(&place), before);
     place.assert_all_at("web", "requests.cpu", "25m");
 
-    let ran = place.spawn(&["rollback", &web.name, "--yes", "-o=json"]).end().expect(0);
+    let ran = place.spawn(&["rollback", &web.name, "--yes", "-o=json"]).wait().expect(0);
     assert_eq!(ran.result()["outcome"], "RolledBack");
     web.assert_settled(CPU);
     assert_eq!(restarts_by_uid(&place), before);
@@ -100,7 +100,7 @@ fn a_later_apply_may_change_the_strategy(
     #[values("StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_37)] version: Version,
 ) {
-    let place = Place::open(version, "owner");
+    let place = TestNamespace::open(version, "owner");
     let manifest = workload(kind, "web", 1, vec![container("app")]);
     place.start(&manifest, 1);
     place
@@ -117,7 +117,7 @@ fn a_later_apply_may_change_the_strategy(
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, "twin");
+    let place = TestNamespace::open(version, "twin");
     let manifest = deployment("web", 2);
     place.start(&changed(&manifest, "25m", "kapr.test/busybox:1"), 2);
     place.apply(&manifest);
@@ -134,7 +134,7 @@ fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38,
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, "held");
+    let place = TestNamespace::open(version, "held");
     let manifest = deployment("web", 2);
     place.start(&manifest, 2);
     let before = restarts_by_uid(&place);
@@ -146,7 +146,7 @@ fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_37, V1_34)] version:
     let mut delivered = changed(&manifest, "25m", "kapr.test/busybox:1");
     delivered["spec"].as_object_mut().unwrap().remove("replicas");
     place.send(&["apply", "--server-side", "--force-conflicts"], &delivered);
-    assert_eq!(held.end().expect(0).result()["outcome"], "Persisted");
+    assert_eq!(held.wait().expect(0).result()["outcome"], "Persisted");
     let web = Workload { place: &place, name: "deployment/web".to_owned() };
     web.assert_settled("25m");
     assert_eq!(web.sets(), 1);
@@ -158,21 +158,21 @@ fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_37, V1_34)] version:
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "letgo");
+    let place = TestNamespace::open(version, "letgo");
     let manifest = deployment("web", 2);
     place.start(&manifest, 2);
     place.rollout("web", SET, &AT_ONCE).expect(0);
     let web = Workload { place: &place, name: "deployment/web".to_owned() };
     let adopt = |more: &[&str]| place.spawn(&[&["adopt", "deployment/web", "--yes", "-o=json"], more].concat());
-    adopt(&["--hold", "--hold-timeout=2s"]).end().expect(5);
+    adopt(&["--hold", "--hold-timeout=2s"]).wait().expect(5);
     web.assert_settled(CPU);
-    let failed = adopt(&["--", "false"]).end().expect(1);
+    let failed = adopt(&["--", "false"]).wait().expect(1);
     assert!(failed.stderr.contains("false failed: exit status: 1"), "{failed:?}");
     web.assert_settled(CPU);
     let mut held = adopt(&["--hold"]);
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
     held.signal("INT");
-    held.end().expect(130);
+    held.wait().expect(130);
     web.assert_settled(CPU);
     place.assert_all_at("web", "requests.cpu", "25m");
 
@@ -181,7 +181,7 @@ fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     let mut held = adopt(&["--hold"]);
     held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
     place.apply(&changed(&manifest, "25m", "kapr.test/busybox:2"));
-    let ran = held.end().expect(0);
+    let ran = held.wait().expect(0);
     assert!(ran.stdout.contains("a normal rollout replaces the pods"), "{ran:?}");
     web.assert_settled("25m");
     let after = place.ready_pods("web", 2);
@@ -190,7 +190,7 @@ fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     // A paused workload is refused.
     place.kubectl(&["rollout", "pause", "deployment/web"]);
     let ran =
-        place.spawn(&["rollout", "deployment/web", "--set=app=requests.cpu=30m", "--persist=adopt", "--yes"]).end();
+        place.spawn(&["rollout", "deployment/web", "--set=app=requests.cpu=30m", "--persist=adopt", "--yes"]).wait();
     assert!(ran.expect(7).stderr.contains("deployment/web is paused: `kubectl rollout resume` first"));
     assert_eq!(place.get(&["deployment/web"])["spec"]["paused"], json!(true));
 }

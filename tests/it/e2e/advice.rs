@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_37, V1_38};
 use super::manifest::{container, deployment, workload};
 use super::wait_for;
@@ -23,7 +23,7 @@ fn autoscaler(cpu: &[(&str, &str)]) -> String {
     .to_string()
 }
 
-fn entry(place: &Place, name: &str, request: f64) -> Value {
+fn entry(place: &TestNamespace, name: &str, request: f64) -> Value {
     json!({
         "object": {"kind": "Deployment", "namespace": place.namespace, "name": name, "container": "app"},
         "recommended": {"requests": {"cpu": {"value": request}}, "limits": {"cpu": {"value": 0.08}}},
@@ -33,7 +33,7 @@ fn entry(place: &Place, name: &str, request: f64) -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "advice");
+    let place = TestNamespace::open(version, "advice");
     let limits = json!([{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]);
     place.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "most"}, "spec": {"limits": limits},
@@ -63,7 +63,7 @@ fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Versi
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "scaled");
+    let place = TestNamespace::open(version, "scaled");
     place.start(&deployment("web", 2), 2);
     let target = json!({"type": "Utilization", "averageUtilization": 50});
     place.apply(&json!({
@@ -79,12 +79,12 @@ fn a_request_that_is_scaled_on_is_left_alone(#[values(V1_38)] version: Version) 
     let refused = place.kapr(&["plan", "-f", path.to_str().unwrap()]).expect(7);
     assert!(refused.stderr.contains("scales deployment/web on all that"), "{}", refused.stderr);
     let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=60m"]).expect(0);
-    let told = "targets 50% of requests.cpu of container \"app\": 10m per pod now, 30m after the resize";
-    assert!(planned.stdout.contains(told), "{}", planned.stdout);
+    let reported = "targets 50% of requests.cpu of container \"app\": 10m per pod now, 30m after the resize";
+    assert!(planned.stdout.contains(reported), "{}", planned.stdout);
 }
 
 /// A policy that injects a sidecar into the namespace's pods, as a service mesh does.
-fn injector(place: &Place) -> String {
+fn injector(place: &TestNamespace) -> String {
     let name = &place.namespace;
     format!(
         r#"
@@ -116,7 +116,7 @@ spec: {{policyName: {name}}}
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "mesh");
+    let place = TestNamespace::open(version, "mesh");
     place.try_kubectl(&["apply", "-f", "-"], &injector(&place)).unwrap();
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "try"}, "spec": {"containers": [container("app")]}});
     wait_for("the injector", || {
@@ -150,7 +150,7 @@ fn a_sidecar_that_only_the_pods_have_is_resized_and_named(#[values(V1_37)] versi
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn persist_clear_warns_about_the_next_flux_sync(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "flux");
+    let place = TestNamespace::open(version, "flux");
     let mut manifest = deployment("web", 1);
     let sync = ["apply", "--server-side", "--force-conflicts", "--field-manager=kustomize-controller", "-f", "-"];
     let image = |manifest: &Value| manifest["spec"]["template"]["spec"]["containers"][0]["image"].clone();

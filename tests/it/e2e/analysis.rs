@@ -4,14 +4,14 @@
 
 use jiff::Timestamp;
 use kapr::core::rollout::cause::Cause;
-use kapr::core::rollout::outcome::Ending;
+use kapr::core::rollout::outcome::RunOutcome;
 use kapr::metrics::Metrics as _;
 use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Version::{self, V1_38};
 use super::manifest::{deployment, script, workload};
-use super::{Place, Running, wait_for};
+use super::{Running, TestNamespace, wait_for};
 use crate::metrics::by_url;
 
 /// W = 30 s. The node refreshes its counters every second, so a lag of 3 s is enough.
@@ -32,7 +32,7 @@ fn busy(pods: usize, limit: &str) -> Value {
 
 /// Starts a workload and waits until Prometheus has `seconds` of data for each container. An overloaded node misses
 /// scrapes.
-fn start(place: &Place, manifest: &Value, pods: usize, seconds: u32) {
+fn start(place: &TestNamespace, manifest: &Value, pods: usize, seconds: u32) {
     place.start(manifest, pods);
     let prometheus = by_url(&place.prometheus(), |_| {});
     let asked = format!(
@@ -42,7 +42,7 @@ fn start(place: &Place, manifest: &Value, pods: usize, seconds: u32) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     wait_for("counters of the pods", || {
         let now = Timestamp::now();
-        let answer = runtime.block_on(prometheus.ask(&asked, now)).ok()?;
+        let answer = runtime.block_on(prometheus.instant_query(&asked, now)).ok()?;
         let known = answer.series.iter().filter(|series| {
             series.trace.samples >= 3 && now.duration_since(series.trace.first.at).as_secs() >= seconds.into()
         });
@@ -50,7 +50,7 @@ fn start(place: &Place, manifest: &Value, pods: usize, seconds: u32) {
     });
 }
 
-fn analyze(place: &Place, set: &str, more: &[&str]) -> Running {
+fn analyze(place: &TestNamespace, set: &str, more: &[&str]) -> Running {
     let url = format!("--prometheus-url={}", place.prometheus());
     place.spawn_rollout("web", set, &[&WINDOW[..], &[&url], more].concat())
 }
@@ -59,8 +59,8 @@ fn looks(events: &[Value]) -> Vec<Value> {
     events.iter().filter(|event| event["kind"] == "Looked").map(|event| event["look"].clone()).collect()
 }
 
-fn verdicts(looks: &[Value]) -> Vec<&str> {
-    looks.iter().map(|look| look["outcome"]["verdict"].as_str().unwrap_or("Error")).collect()
+fn verdicts(measurements: &[Value]) -> Vec<&str> {
+    measurements.iter().map(|measurement| measurement["outcome"]["verdict"].as_str().unwrap_or("Error")).collect()
 }
 
 fn time(value: &Value) -> Timestamp {
@@ -79,19 +79,23 @@ fn number(value: &Value) -> f64 {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "lowered");
+    let place = TestNamespace::open(version, "lowered");
     start(&place, &busy(3, "400m"), 3, GATE + 5);
-    let ran = analyze(&place, "app=limits.cpu=20m", &["--steps=1,100%"]).end().expect(3);
+    let ran = analyze(&place, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(3);
     let looks = looks(&ran.events());
     assert_eq!(verdicts(&looks), ["Fail", "Fail"], "{looks:#?}");
-    let at = looks.iter().map(|look| time(&look["at"])).collect::<Vec<_>>();
+    let at = looks.iter().map(|measurement| time(&measurement["at"])).collect::<Vec<_>>();
     assert!(at[1].duration_since(at[0]).as_secs() >= i64::from(LOOKBACK), "disjoint: {at:?}");
-    for look in &looks {
-        assert_eq!((&look["canary"]["pods"], &look["control"]["pods"]), (&json!(1), &json!(2)), "{look:#}");
-        assert!(number(&look["canary"]["mean"]) > 0.4, "{look:#}");
-        assert!(number(&look["control"]["mean"]) < 0.1, "{look:#}");
-        assert!(number(&look["canary"]["past"]) < 0.1, "the past was measured: {look:#}");
-        assert_eq!(look["threshold"], json!(0.25), "{look}");
+    for measurement in &looks {
+        assert_eq!(
+            (&measurement["canary"]["pods"], &measurement["control"]["pods"]),
+            (&json!(1), &json!(2)),
+            "{measurement:#}"
+        );
+        assert!(number(&measurement["canary"]["mean"]) > 0.4, "{measurement:#}");
+        assert!(number(&measurement["control"]["mean"]) < 0.1, "{measurement:#}");
+        assert!(number(&measurement["canary"]["past"]) < 0.1, "the past was measured: {measurement:#}");
+        assert_eq!(measurement["threshold"], json!(0.25), "{measurement}");
     }
     let result = ran.result();
     assert_eq!((&result["outcome"], &result["cause"]["reason"]), (&json!("RolledBack"), &json!("Analysis")));
@@ -102,16 +106,16 @@ fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) 
     assert_eq!(place.holder("web"), None);
     is_in_the_record(&place, &at);
     // The denied revision is refused.
-    let again = analyze(&place, "app=limits.cpu=20m", &["--steps=1,100%"]).end().expect(7);
+    let again = analyze(&place, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(7);
     assert!(again.stderr.contains("denied"), "{}", again.stderr);
 }
 
 /// Checks a failure's samples, query, times and threshold in the record and in `history`.
-fn is_in_the_record(place: &Place, at: &[Timestamp]) {
+fn is_in_the_record(place: &TestNamespace, at: &[Timestamp]) {
     let record = place.record("deployment-web");
-    assert_eq!(record.folded.denied.len(), 1);
+    assert_eq!(record.compacted.denied.len(), 1);
     let run = record.run.as_ref().unwrap();
-    let kapr::core::journal::Stage::Ended { ending: Ending::RolledBack { cause }, .. } = &run.stage else {
+    let kapr::core::journal::Stage::Ended { outcome: RunOutcome::RolledBack { cause }, .. } = &run.stage else {
         panic!("{:?}", run.stage)
     };
     let Cause::Analysis { evaluator, message, query, seen } = cause else { panic!("{cause:?}") };
@@ -133,9 +137,9 @@ fn is_in_the_record(place: &Place, at: &[Timestamp]) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "raised");
+    let place = TestNamespace::open(version, "raised");
     start(&place, &busy(2, "20m"), 2, GATE + 5);
-    let ran = analyze(&place, "app=limits.cpu=400m", &["--steps=1"]).end().expect(0);
+    let ran = analyze(&place, "app=limits.cpu=400m", &["--steps=1"]).wait().expect(0);
     let looks = looks(&ran.events());
     assert_eq!(verdicts(&looks), ["Pass"], "{looks:#?}");
     assert!(number(&looks[0]["canary"]["mean"]) < 0.1 && number(&looks[0]["canary"]["past"]) > 0.4, "{looks:#?}");
@@ -145,16 +149,16 @@ fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_already_throttled_workload_that_stays_the_same_passes(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "before");
+    let place = TestNamespace::open(version, "before");
     // Always far above the threshold, and the change is harmless.
     start(&place, &busy(4, "20m"), 4, GATE + 5);
-    let ran = analyze(&place, "app=limits.memory=20Mi", &["--steps=2,100%"]).end().expect(0);
+    let ran = analyze(&place, "app=limits.memory=20Mi", &["--steps=2,100%"]).wait().expect(0);
     let looks = looks(&ran.events());
     // With and without a control group. Brief node contention may make a measurement inconclusive, but none may fail.
     let found = verdicts(&looks);
     assert!(!found.contains(&"Fail") && found.last() == Some(&"Pass"), "{looks:#?}");
     assert!(number(&looks[0]["canary"]["mean"]) > 0.25, "{looks:#?}");
-    let control = |look: Option<&Value>| look.map(|look| look["control"]["pods"].clone());
+    let control = |measurement: Option<&Value>| measurement.map(|measurement| measurement["control"]["pods"].clone());
     assert_eq!((control(looks.first()), control(looks.last())), (Some(json!(2)), Some(Value::Null)));
     place.assert_all_at("web", "limits.memory", "20Mi");
 }
@@ -162,24 +166,24 @@ fn an_already_throttled_workload_that_stays_the_same_passes(#[values(V1_38)] ver
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn without_a_limit_the_evaluator_is_skipped_with_a_warning(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "unlimited");
+    let place = TestNamespace::open(version, "unlimited");
     start(&place, &deployment("web", 2), 2, 8);
-    let ran = analyze(&place, "app=requests.cpu=25m", &["--steps=1"]).end().expect(0);
+    let ran = analyze(&place, "app=requests.cpu=25m", &["--steps=1"]).wait().expect(0);
     assert!(ran.stderr.contains("cpu-throttling applies to none of the 2 current pods"), "{}", ran.stderr);
     let looks = looks(&ran.events());
     assert_eq!(verdicts(&looks), ["Skipped"]);
     assert_eq!(looks[0]["pods"][0]["state"], "NotApplicable");
-    let said = ran.of_kind("Notice");
-    let told = |notice: &Value| notice["message"].as_str().unwrap().contains("and was skipped");
-    assert!(said.iter().any(told), "{said:?}");
+    let output = ran.of_kind("Notice");
+    let reported = |notice: &Value| notice["message"].as_str().unwrap().contains("and was skipped");
+    assert!(output.iter().any(reported), "{output:?}");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "short");
+    let place = TestNamespace::open(version, "short");
     start(&place, &busy(1, "400m"), 1, 8);
-    let refused = |flags: &[&str]| analyze(&place, "app=limits.cpu=200m", flags).end().expect(7).stderr;
+    let refused = |flags: &[&str]| analyze(&place, "app=limits.cpu=200m", flags).wait().expect(7).stderr;
     let lag = refused(&["--collection-lag=30s"]);
     assert!(lag.contains("use --lookback 2m or more"), "{lag}");
     // The scrape interval is measured, not configured.
@@ -194,10 +198,10 @@ fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_threshold_alone_fails_on_the_first_measurement(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "plain");
+    let place = TestNamespace::open(version, "plain");
     start(&place, &busy(2, "400m"), 2, 8);
     let plain = ["--steps=1", "--control=none", "--looks=1"];
-    let ran = analyze(&place, "app=limits.cpu=20m", &plain).end().expect(3);
+    let ran = analyze(&place, "app=limits.cpu=20m", &plain).wait().expect(3);
     let looks = looks(&ran.events());
     assert_eq!((verdicts(&looks), &looks[0]["control"]), (vec!["Fail"], &Value::Null), "{looks:#?}");
     place.assert_all_at("web", "limits.cpu", "400m");
@@ -220,7 +224,7 @@ fn resume_after_a_kill_repeats_no_wait(
     #[values(Moment::Pause, Moment::Gate, Moment::BetweenLooks)] moment: Moment,
     #[values(V1_38)] version: Version,
 ) {
-    let place = Place::open(version, "killed-analysis");
+    let place = TestNamespace::open(version, "killed-analysis");
     start(&place, &busy(2, "400m"), 2, 8);
     let pause = if moment == Moment::Pause { "--pause=75s" } else { "--pause=1s" };
     let mut running = analyze(&place, "app=limits.cpu=20m", &["--steps=1", pause]);
@@ -251,19 +255,19 @@ fn resume_after_a_kill_repeats_no_wait(
         Moment::BetweenLooks => {
             assert!(between(taken_over, first) < SOON, "{} s", between(taken_over, first));
             assert_eq!(verdicts(&before), ["Fail"]);
-            let resumed = running.end().expect(3);
+            let resumed = running.wait().expect(3);
             let after = looks(&resumed.events());
             assert_eq!(verdicts(&after), ["Fail"], "the first one counts");
             let seen = &resumed.result()["cause"]["seen"];
             assert_eq!(*seen, json!([before[0]["at"], after[0]["at"]]));
-            assert_eq!(place.last_run("web").steps[0].looks.len(), 2);
+            assert_eq!(place.last_run("web").steps[0].measurements.len(), 2);
             place.assert_all_at("web", "limits.cpu", "400m");
         }
     }
 }
 
 /// A host-network pod that relays to Prometheus, which listens only on the node's 127.0.0.1.
-fn relay(place: &Place) -> String {
+fn relay(place: &TestNamespace) -> String {
     let prometheus = place.prometheus().rsplit(':').next().unwrap().parse::<u16>().unwrap();
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let relay = script("app", &format!("exec nc -ll -p {port} -e nc 127.0.0.1 {prometheus}"));
@@ -281,7 +285,7 @@ fn relay(place: &Place) -> String {
 #[case::port_forward("port-forward", "web")]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn through_the_api_server(#[case] via: &str, #[case] port: &str, #[values(V1_38)] version: Version) {
-    let place = Place::open(version, "way");
+    let place = TestNamespace::open(version, "way");
     let service = format!("--prometheus-service={}:{port}", relay(&place));
     start(&place, &busy(2, "400m"), 2, 8);
     let via = format!("--prometheus-via={via}");

@@ -9,14 +9,14 @@ use serde_json::json;
 
 use super::Version::{self, V1_37};
 use super::manifest::{CPU, container, workload};
-use super::{Place, wait_for};
+use super::{TestNamespace, wait_for};
 
 /// The controller, for the namespace of one test.
 struct Controller(Child);
 
 impl Controller {
-    fn start(place: &Place) -> Self {
-        let folder = Place::unpack("extras");
+    fn start(place: &TestNamespace) -> Self {
+        let folder = TestNamespace::unpack("extras");
         let crds = folder.join("crds/argo-rollouts-1.10.2.yaml");
         place.kubectl(&["apply", "--server-side", "--force-conflicts", "-f", crds.to_str().unwrap()]);
         place.kubectl(&["wait", "--for=condition=Established", "crd/rollouts.argoproj.io", "--timeout=30s"]);
@@ -43,7 +43,7 @@ impl Drop for Controller {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_argo_rollout_is_adopted_and_refused_during_an_update(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "argo");
+    let place = TestNamespace::open(version, "argo");
     let _controller = Controller::start(&place);
     let mut web = workload("Rollout", "web", 3, vec![container("app")]);
     web["apiVersion"] = json!("argoproj.io/v1alpha1");

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::Version::{self, V1_37, V1_38};
 use super::manifest::{CPU, container, deployment, script, workload};
-use super::{Place, wait_for};
+use super::{TestNamespace, wait_for};
 
 /// A Deployment whose container has these resources.
 fn with_resources(name: &str, replicas: usize, resources: Value) -> Value {
@@ -15,7 +15,7 @@ fn with_resources(name: &str, replicas: usize, resources: Value) -> Value {
 }
 
 #[track_caller]
-fn assert_untouched(place: &Place, name: &str) {
+fn assert_untouched(place: &TestNamespace, name: &str) {
     let pods = place.pods(name);
     assert!(pods.iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 }
@@ -23,7 +23,7 @@ fn assert_untouched(place: &Place, name: &str) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn fractional_bytes_are_refused_until_rounded(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "fractions");
+    let place = TestNamespace::open(version, "fractions");
     let resources = json!({"requests": {"cpu": CPU, "memory": "33554432250m"}, "limits": {"memory": "67108864500m"}});
     place.start(&with_resources("web", 2, resources), 2);
     let refused = place.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
@@ -40,7 +40,7 @@ fn fractional_bytes_are_refused_until_rounded(#[values(V1_38)] version: Version)
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "quota");
+    let place = TestNamespace::open(version, "quota");
     place.apply(&json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "team"},
         "spec": {"hard": {"requests.cpu": "150m"}},
@@ -58,7 +58,7 @@ fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
 }
 
 /// A policy that sets the CPU request to 50m in every resize in this namespace.
-fn floor(place: &Place) -> String {
+fn floor(place: &TestNamespace) -> String {
     let name = &place.namespace;
     format!(
         r#"
@@ -87,16 +87,16 @@ spec: {{policyName: {name}}}
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_policy_that_changes_a_resize_is_named(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "floor");
+    let place = TestNamespace::open(version, "floor");
     place.start(&deployment("web", 3), 3);
     place.try_kubectl(&["apply", "-f", "-"], &floor(&place)).unwrap();
     let change = "container app requests.cpu would become 50m, not 30m: ";
-    let said = wait_for("the policy to act", || {
+    let output = wait_for("the policy to act", || {
         let planned = place.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=30m"]).expect(0);
         planned.stdout.contains(change).then_some(planned.stdout)
     });
     // Policies of other tests may act on resizes too.
-    assert!(said.contains(&format!("MutatingAdmissionPolicy {}", place.namespace)), "{said}");
+    assert!(output.contains(&format!("MutatingAdmissionPolicy {}", place.namespace)), "{output}");
     let refused = place.rollout("web", "app=requests.cpu=30m", &["--steps=1,100%"]).expect(7);
     assert!(refused.stderr.contains(change), "{}", refused.stderr);
     assert_untouched(&place, "web");
@@ -108,7 +108,7 @@ fn a_policy_that_changes_a_resize_is_named(#[values(V1_37)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "loop");
+    let place = TestNamespace::open(version, "loop");
     let app = script("app", r#"[ "$(hostname)" = web-2 ] && exit 1; exec sleep 100000"#);
     place.apply(&workload("StatefulSet", "web", 3, vec![app]));
     // After its third restart it backs off for 40 s, so it cannot be briefly running when the run starts.
@@ -129,7 +129,7 @@ fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn predicted_victims_match_the_scheduler(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "preempt");
+    let place = TestNamespace::open(version, "preempt");
     let class = &place.namespace;
     place.apply(&json!({
         "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": class}, "value": 1000,
@@ -157,8 +157,8 @@ fn predicted_victims_match_the_scheduler(#[values(V1_38)] version: Version) {
         let left = others.each_ref().map(|pod| !is_there(pod));
         assert_eq!(left, leaves);
         let result: Value = serde_json::from_str(ran.stdout.lines().last().unwrap()).unwrap();
-        let told = result["preempted"].to_string();
-        assert!((0..2).all(|at| told.contains(&others[at].name) == (before[at] && left[at])), "{told}");
+        let reported = result["preempted"].to_string();
+        assert!((0..2).all(|at| reported.contains(&others[at].name) == (before[at] && left[at])), "{reported}");
         assert!((0..2).all(|at| named[at] == (before[at] && left[at])), "{named:?}: {}", refused.stderr);
     }
     place.kubectl(&["delete", "priorityclass", class]);

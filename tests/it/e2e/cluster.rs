@@ -29,7 +29,7 @@ impl Version {
 }
 
 /// A namespace that is deleted on drop.
-pub struct Place {
+pub struct TestNamespace {
     pub namespace: String,
     pub kubeconfig: PathBuf,
     kubectl: PathBuf,
@@ -45,7 +45,7 @@ pub struct Pod {
     pub json: Value,
 }
 
-impl Place {
+impl TestNamespace {
     /// Creates the namespace. Panics if that cluster is not running.
     pub fn open(version: Version, subject: &str) -> Self {
         static PLACES: AtomicU32 = AtomicU32::new(0);
@@ -64,7 +64,7 @@ impl Place {
     }
 
     /// Like `open`, but also waits for earlier namespaces to terminate, so the test has the node to itself.
-    pub fn alone(version: Version, subject: &str) -> Self {
+    pub fn open_exclusive(version: Version, subject: &str) -> Self {
         let place = Self::open(version, subject);
         wait_for("the end of earlier namespaces", || {
             let phases = place.kubectl(&["get", "namespaces", "-o", "jsonpath={.items[*].status.phase}"]);
@@ -209,7 +209,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for TestNamespace {
     fn drop(&mut self) {
         let delete = ["delete", "namespace", &self.namespace, "--wait=false", "--ignore-not-found"];
         if let Err(error) = self.try_kubectl(&delete, "") {

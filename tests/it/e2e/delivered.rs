@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::Version::{self, V1_34, V1_37, V1_38};
 use super::manifest::{CPU, container, workload};
-use super::{Place, wait_for};
+use super::{TestNamespace, wait_for};
 
 const SET: &str = "app=requests.cpu=25m";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
@@ -30,7 +30,7 @@ fn names() -> impl Iterator<Item = (String, String, usize)> {
 }
 
 impl Repository {
-    fn new(place: &Place) -> Self {
+    fn new(place: &TestNamespace) -> Self {
         let folder = tempfile::tempdir().unwrap();
         // The application is named after the folder.
         let path = folder.path().join(&place.namespace);
@@ -81,12 +81,12 @@ impl Repository {
     }
 }
 
-fn restarts_by_uid(place: &Place) -> Vec<(String, u64)> {
+fn restarts_by_uid(place: &TestNamespace) -> Vec<(String, u64)> {
     let pods = names().flat_map(|(_, name, pods)| place.ready_pods(&name, pods));
     pods.map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
 
-fn assert_cpu(place: &Place, cpu: &str) {
+fn assert_cpu(place: &TestNamespace, cpu: &str) {
     for (workload, name, _) in names() {
         let seen = place.get(&[&workload])["spec"]["template"]["spec"]["containers"][0].clone();
         assert_eq!(seen["resources"]["requests"]["cpu"], cpu, "{workload}");
@@ -96,20 +96,20 @@ fn assert_cpu(place: &Place, cpu: &str) {
 }
 
 /// Resizes every workload without persisting the values.
-fn validate(place: &Place) {
+fn validate(place: &TestNamespace) {
     for (workload, ..) in names() {
         place.rollout(&workload, SET, &AT_ONCE).expect(0);
     }
 }
 
-fn adopt(place: &Place, command: &[&str]) {
+fn adopt(place: &TestNamespace, command: &[&str]) {
     let workloads = names().map(|(workload, ..)| workload).collect::<Vec<_>>();
     let workloads = workloads.iter().map(String::as_str).collect::<Vec<_>>();
-    place.spawn(&[&["adopt"], &workloads[..], &["--yes", "--"], command].concat()).end().expect(0);
+    place.spawn(&[&["adopt"], &workloads[..], &["--yes", "--"], command].concat()).wait().expect(0);
 }
 
 /// Whether the tool reports this commit as synced and healthy.
-fn is_synced(place: &Place, tool: &str, commit: &str) -> bool {
+fn is_synced(place: &TestNamespace, tool: &str, commit: &str) -> bool {
     let name = &place.namespace;
     let get = |kind: &str, namespace: &str| -> Value {
         let text = place.kubectl(&["get", kind, name, "-n", namespace, "-o", "json"]);
@@ -140,7 +140,7 @@ fn flux_replaces_no_pod(#[values(V1_34)] version: Version) {
 }
 
 fn sync_replaces_no_pod(version: Version, tool: &str) {
-    let place = Place::open(version, "sync");
+    let place = TestNamespace::open(version, "sync");
     assert!(place.has(tool), "the cluster has no {tool}");
     let repository = Repository::new(&place);
     let path = repository.path.to_str().unwrap();
@@ -154,12 +154,12 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
     wait_for_sync("the first sync");
 
     validate(&place);
-    let refused = place.spawn(&["adopt", "deployment/web-deployment", "--yes"]).end().expect(7);
+    let refused = place.spawn(&["adopt", "deployment/web-deployment", "--yes"]).wait().expect(7);
     assert!(refused.stderr.contains("would revert the template to the one in git"), "{refused:?}");
     // The pull request recipe of docs/manifests.md.
     let clone = repository.clone_on_branch("resize");
     let committed =
-        place.spawn(&["commit", "--repo", clone.path.to_str().unwrap(), "--strict", "--yes"]).end().expect(0);
+        place.spawn(&["commit", "--repo", clone.path.to_str().unwrap(), "--strict", "--yes"]).wait().expect(0);
     assert!(committed.stderr.contains("-- MERGE-COMMAND"), "{committed:?}");
     assert_eq!(clone.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "one commit for each workload");
     clone.git(&["push", "-qu", "origin", "resize"]);
@@ -172,7 +172,7 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
 
     // Roll back the pods first, then git.
     for (workload, ..) in names() {
-        let undone = place.spawn(&["rollback", &workload, "--yes"]).end().expect(0);
+        let undone = place.spawn(&["rollback", &workload, "--yes"]).wait().expect(0);
         assert!(undone.stderr.contains("revert the change in git"), "{undone:?}");
     }
     repository.set_cpu("25m", CPU);
@@ -194,8 +194,8 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_38, V1_37)] version: Version) {
-    let place = Place::open(version, "helm");
-    let tools = Place::unpack("gitops");
+    let place = TestNamespace::open(version, "helm");
+    let tools = TestNamespace::unpack("gitops");
     let helm = tools.join("helm").to_str().unwrap().to_owned();
     let chart = tempfile::tempdir().unwrap();
     std::fs::create_dir(chart.path().join("templates")).unwrap();

@@ -8,46 +8,46 @@ use base64::engine::general_purpose::STANDARD;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_38};
 use super::manifest::{CPU, deployment};
-use crate::dice::Dice;
-use crate::proxy::{Asked, Proxy, Wrong};
+use crate::dice::SeededRng;
+use crate::proxy::{ProxiedRequest, Proxy, ProxyFault};
 
 const SET: &str = "app=requests.cpu=25m";
 const FLAGS: [&str; 2] = ["--steps=1,50%,100%", "--pause=3s"];
 
 /// Injects a network or API server fault into one request in ten.
-fn one_in_ten(seed: u64) -> (impl Fn(&Asked) -> Wrong + Send + Sync + 'static, Arc<Mutex<u32>>) {
-    let (dice, count) = (Mutex::new(Dice(seed)), Arc::new(Mutex::new(0)));
+fn one_in_ten(seed: u64) -> (impl Fn(&ProxiedRequest) -> ProxyFault + Send + Sync + 'static, Arc<Mutex<u32>>) {
+    let (dice, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
     let counted = count.clone();
-    let hook = move |asked: &Asked| {
+    let hook = move |asked: &ProxiedRequest| {
         let mut dice = dice.lock().unwrap();
-        if dice.roll(10) != 0 {
-            return Wrong::Nothing;
+        if dice.below(10) != 0 {
+            return ProxyFault::Pass;
         }
         *counted.lock().unwrap() += 1;
         let second = Duration::from_secs(1);
-        match (dice.roll(10), asked.is_watch()) {
-            (0, _) => Wrong::Refused(429),
-            (1, _) => Wrong::Refused(500),
-            (2, _) => Wrong::Refused(503),
-            (3, _) => Wrong::ResetBefore,
-            (4, true) => Wrong::Refused(410),
-            (5 | 6, true) => Wrong::WatchExpired(second),
-            (_, true) => Wrong::WatchClosed(second),
-            (4 | 5, false) => Wrong::RefusedAfter(504),
-            (6, false) => Wrong::ResetAfter,
-            (7, false) => Wrong::Cut,
-            (8, false) => Wrong::Torn,
-            (_, false) => Wrong::Late(5 * second),
+        match (dice.below(10), asked.is_watch()) {
+            (0, _) => ProxyFault::Refused(429),
+            (1, _) => ProxyFault::Refused(500),
+            (2, _) => ProxyFault::Refused(503),
+            (3, _) => ProxyFault::ResetBefore,
+            (4, true) => ProxyFault::Refused(410),
+            (5 | 6, true) => ProxyFault::WatchExpired(second),
+            (_, true) => ProxyFault::WatchClosed(second),
+            (4 | 5, false) => ProxyFault::RefusedAfter(504),
+            (6, false) => ProxyFault::ResetAfter,
+            (7, false) => ProxyFault::Truncated,
+            (8, false) => ProxyFault::ResetMidBody,
+            (_, false) => ProxyFault::Delayed(5 * second),
         }
     };
     (hook, count)
 }
 
 /// Runs through the proxy, retrying a run that failed to start as a user would.
-fn run(place: &Place, name: &str, proxy: &Proxy) -> Duration {
+fn run(place: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("config");
     std::fs::write(&config, proxy.kubeconfig(&json!({"token": "admin-token"}))).unwrap();
@@ -66,11 +66,11 @@ fn run(place: &Place, name: &str, proxy: &Proxy) -> Duration {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn one_request_in_ten_fails(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "faults");
+    let place = TestNamespace::open(version, "faults");
     for name in ["calm", "one", "two", "three"] {
         place.apply(&deployment(name, 4));
     }
-    let proxy = Proxy::before(&place.kubeconfig);
+    let proxy = Proxy::for_kubeconfig(&place.kubeconfig);
     place.ready_pods("calm", 4);
     let calm = run(&place, "calm", &proxy);
     for (seed, name) in [(1, "one"), (2, "two"), (3, "three")] {
@@ -78,18 +78,18 @@ fn one_request_in_ten_fails(#[values(V1_38)] version: Version) {
         let (hook, count) = one_in_ten(seed);
         proxy.set(hook);
         let took = run(&place, name, &proxy);
-        proxy.set(|_| Wrong::Nothing);
+        proxy.set(|_| ProxyFault::Pass);
         let faults = *count.lock().unwrap();
         assert!(faults > 0 && took <= calm * 3, "{name}: {faults} faults, {took:?} against {calm:?}");
         place.assert_all_at(name, "requests.cpu", "25m");
         assert_eq!(place.holder(name), None, "{name}");
         let record = place.record(&format!("deployment-{name}"));
-        assert!(record.active().is_none() && record.folded.denied.is_empty(), "{name}: {record:?}");
+        assert!(record.active().is_none() && record.compacted.denied.is_empty(), "{name}: {record:?}");
     }
 }
 
 /// A token that is revoked when its Secret is deleted.
-fn token_of_a_secret(place: &Place, secret: &str) -> String {
+fn token_of_a_secret(place: &TestNamespace, secret: &str) -> String {
     let manifest = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token",
         "metadata": {"name": secret, "annotations": {"kubernetes.io/service-account.name": "operator"}},
@@ -103,13 +103,13 @@ fn token_of_a_secret(place: &Place, secret: &str) -> String {
 }
 
 /// Creates a service account with all permissions in this namespace.
-fn operator(place: &Place) {
+fn operator(place: &TestNamespace) {
     place.kubectl(&["create", "serviceaccount", "operator"]);
     let account = format!("{}:operator", place.namespace);
     place.kubectl(&["create", "rolebinding", "a", "--clusterrole=cluster-admin", "--serviceaccount", &account]);
 }
 
-fn kubeconfig(place: &Place, folder: &std::path::Path) -> String {
+fn kubeconfig(place: &TestNamespace, folder: &std::path::Path) -> String {
     let text = std::fs::read_to_string(&place.kubeconfig).unwrap();
     let mut config: Value = serde_saphyr::from_str(&text).unwrap();
     config["users"][0]["user"] = json!({"tokenFile": folder.join("token")});
@@ -123,7 +123,7 @@ fn kubeconfig(place: &Place, folder: &std::path::Path) -> String {
 #[case::not_rotated(false)]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_token_is_revoked_in_the_middle(#[case] good: bool, #[values(V1_38)] version: Version) {
-    let place = Place::open(version, "token");
+    let place = TestNamespace::open(version, "token");
     place.start(&deployment("web", 3), 3);
     operator(&place);
     let folder = tempfile::tempdir().unwrap();
@@ -140,11 +140,11 @@ fn a_token_is_revoked_in_the_middle(#[case] good: bool, #[values(V1_38)] version
     // This also affects the watch, which authenticates again when it reconnects.
     place.kubectl(&["delete", "secret", "first"]);
     if good {
-        running.end().expect(0);
+        running.wait().expect(0);
         place.assert_all_at("web", "requests.cpu", "25m");
         return;
     }
-    let stopped = running.end().expect(7);
+    let stopped = running.wait().expect(7);
     let result = stopped.result();
     let message = result["message"].as_str().unwrap_or_default();
     assert!(message.contains("does not accept the credentials"), "{result}");

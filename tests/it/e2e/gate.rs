@@ -15,16 +15,16 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use super::Place;
+use super::TestNamespace;
 
 /// The write to hang at, counted from 1.
 #[derive(Clone, Copy, Debug)]
-pub enum Moment {
+pub enum WriteCrashPoint {
     Before(usize),
     After(usize),
 }
 
-pub struct Gate {
+pub struct CrashProxy {
     pub kubeconfig: PathBuf,
     /// Signals that the write was reached.
     pub closed: mpsc::Receiver<()>,
@@ -33,8 +33,8 @@ pub struct Gate {
     proxy: Child,
 }
 
-impl Gate {
-    pub fn open(place: &Place, moment: Moment) -> Self {
+impl CrashProxy {
+    pub fn open(place: &TestNamespace, moment: WriteCrashPoint) -> Self {
         let mut proxy = Command::new(place.kubectl_path())
             .arg("--kubeconfig")
             .arg(&place.kubeconfig)
@@ -44,8 +44,8 @@ impl Gate {
             .unwrap();
         // Starting to serve on 127.0.0.1:40123
         let mut line = String::new();
-        let mut told = std::io::BufReader::new(proxy.stdout.take().unwrap());
-        std::io::BufRead::read_line(&mut told, &mut line).unwrap();
+        let mut reported = std::io::BufReader::new(proxy.stdout.take().unwrap());
+        std::io::BufRead::read_line(&mut reported, &mut line).unwrap();
         let upstream = line.trim().rsplit(' ').next().unwrap().to_owned();
         let serving = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = serving.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
@@ -54,27 +54,27 @@ impl Gate {
         let address = listener.local_addr().unwrap();
         std::fs::write(&kubeconfig, kapr::sandbox::kubeconfig(address)).unwrap();
         let (close, closed) = mpsc::channel();
-        let gate = Arc::new(Way { upstream, moment, writes: AtomicUsize::new(0), close });
+        let gate = Arc::new(CrashProxyState { upstream, moment, writes: AtomicUsize::new(0), close });
         serving.spawn(serve(listener, gate));
         Self { kubeconfig, closed, _folder: folder, _serving: serving, proxy }
     }
 }
 
-impl Drop for Gate {
+impl Drop for CrashProxy {
     fn drop(&mut self) {
         let _ = self.proxy.kill();
         let _ = self.proxy.wait();
     }
 }
 
-struct Way {
+struct CrashProxyState {
     upstream: String,
-    moment: Moment,
+    moment: WriteCrashPoint,
     writes: AtomicUsize,
     close: mpsc::Sender<()>,
 }
 
-async fn serve(listener: TcpListener, way: Arc<Way>) {
+async fn serve(listener: TcpListener, way: Arc<CrashProxyState>) {
     let client = Client::builder(TokioExecutor::new()).build(HttpConnector::new());
     while let Ok((stream, _)) = listener.accept().await {
         let (way, client) = (Arc::clone(&way), client.clone());
@@ -84,7 +84,7 @@ async fn serve(listener: TcpListener, way: Arc<Way>) {
 }
 
 async fn pass(
-    way: Arc<Way>,
+    way: Arc<CrashProxyState>,
     client: Client<HttpConnector, Incoming>,
     mut request: Request<Incoming>,
 ) -> Result<Response<http_body_util::combinators::BoxBody<bytes::Bytes, hyper::Error>>, hyper_util::client::legacy::Error>
@@ -93,18 +93,18 @@ async fn pass(
     // Access reviews and dry runs are not writes.
     let is_write = request.method() != "GET" && !path.contains("authorization.k8s.io") && !path.contains("dryRun=All");
     let number = if is_write { way.writes.fetch_add(1, Ordering::SeqCst) + 1 } else { 0 };
-    if matches!(way.moment, Moment::Before(at) if at == number) {
+    if matches!(way.moment, WriteCrashPoint::Before(at) if at == number) {
         return close(&way).await;
     }
     *request.uri_mut() = format!("http://{}{path}", way.upstream).parse().expect("a path is one");
     let answer = client.request(request).await?;
-    if matches!(way.moment, Moment::After(at) if at == number) {
+    if matches!(way.moment, WriteCrashPoint::After(at) if at == number) {
         return close(&way).await;
     }
     Ok(answer.map(BodyExt::boxed))
 }
 
-async fn close<T>(way: &Way) -> T {
+async fn close<T>(way: &CrashProxyState) -> T {
     let _ = way.close.send(());
     std::future::pending().await
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::Version::{self, V1_37};
 use super::manifest::{CPU, deployment, script, workload};
-use super::{Place, wait_for};
+use super::{TestNamespace, wait_for};
 
 /// Exits when the container's CPU weight changes.
 const SENSITIVE: &str = "v() { cat /sys/fs/cgroup/cpu/cpu.shares /sys/fs/cgroup/cpu.weight 2>/dev/null; }; was=$(v); while [ \"$(v)\" = \"$was\" ]; do sleep 0.2; done";
@@ -24,7 +24,7 @@ fn recommendation(name: &str) -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "job");
+    let place = TestNamespace::open(version, "job");
     let Some(image) = std::env::var_os("KAPR_E2E_IMAGE") else {
         panic!("KAPR_E2E_IMAGE names no archive: tests/e2e.sh makes it");
     };

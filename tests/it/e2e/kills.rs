@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kapr::core::journal::Stage;
-use kapr::core::rollout::outcome::Ending;
+use kapr::core::rollout::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::json;
 
 use super::Version::{self, V1_38};
-use super::gate::{Gate, Moment};
+use super::gate::{CrashProxy, WriteCrashPoint};
 use super::manifest::{container, workload};
-use super::{Place, Pod, wait_for};
-use crate::dice::Dice;
+use super::{Pod, TestNamespace, wait_for};
+use crate::dice::SeededRng;
 
 const MOMENTS: u64 = 30;
 /// Small, because all workloads run concurrently: each kill waits a minute for the lease.
@@ -33,7 +33,7 @@ fn small(name: &str) -> serde_json::Value {
 }
 
 /// Returns whether the process was killed before it finished.
-fn killed_at(place: &Place, name: &str, moment: Duration) -> bool {
+fn killed_at(place: &TestNamespace, name: &str, moment: Duration) -> bool {
     let running = place.spawn_rollout(name, SET, &["--steps=1,2,100%"]);
     let begun = Instant::now();
     wait_for("the moment", || (begun.elapsed() >= moment).then_some(()));
@@ -41,9 +41,9 @@ fn killed_at(place: &Place, name: &str, moment: Duration) -> bool {
 }
 
 /// Finishes the run. Returns whether any work was left.
-fn finish(place: &Place, name: &str) -> bool {
+fn finish(place: &TestNamespace, name: &str) -> bool {
     let workload = format!("deployment/{name}");
-    let resumed = place.spawn(&["resume", &workload, "--yes", "-o=json"]).end();
+    let resumed = place.spawn(&["resume", &workload, "--yes", "-o=json"]).wait();
     // The run never started, or has already ended.
     if resumed.code == Some(7) {
         let ran = place.rollout(name, SET, &["--steps=1,2,100%"]);
@@ -55,13 +55,13 @@ fn finish(place: &Place, name: &str) -> bool {
     }
 }
 
-fn check(place: &Place, name: &str, worked: bool) {
+fn check(place: &TestNamespace, name: &str, worked: bool) {
     place.assert_all_at(name, "requests.cpu", "8m");
     assert!(place.pods(name).iter().all(|pod| pod.json["metadata"]["generation"] == 2), "{name}: patched twice");
     let run = place.last_run(name);
-    let ended = matches!(&run.stage, Stage::Ended { ending: Ending::ValidatedWithoutPersistence, .. });
+    let ended = matches!(&run.stage, Stage::Ended { outcome: RunOutcome::ValidatedWithoutPersistence, .. });
     assert!(ended, "{name}: {:?}", run.stage);
-    assert_eq!((run.started.run, run.intents.len()), (1, PODS), "{name}");
+    assert_eq!((run.started.run, run.pods.len()), (1, PODS), "{name}");
     // If it was killed between ending and releasing, the lease is left to expire.
     assert!(!worked || place.holder(name).is_none(), "{name}");
 }
@@ -69,7 +69,7 @@ fn check(place: &Place, name: &str, worked: bool) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
-    let place = Place::alone(version, "kills");
+    let place = TestNamespace::open_exclusive(version, "kills");
     let place = Arc::new(place);
     let names = (0..MOMENTS).map(|n| format!("web-{n}")).collect::<Vec<_>>();
     for name in &names {
@@ -78,10 +78,10 @@ fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
     for name in &names {
         drop(place.ready_pods(name, PODS));
     }
-    let mut dice = Dice(5);
+    let mut dice = SeededRng(5);
     let part = SPAN / u32::try_from(MOMENTS).unwrap();
     let moments =
-        (0..MOMENTS).map(|n| part * u32::try_from(n).unwrap() + part * u32::try_from(dice.roll(1000)).unwrap() / 1000);
+        (0..MOMENTS).map(|n| part * u32::try_from(n).unwrap() + part * u32::try_from(dice.below(1000)).unwrap() / 1000);
     let threads = names.into_iter().zip(moments).map(|(name, moment)| {
         let place = place.clone();
         std::thread::spawn(move || {
@@ -98,8 +98,8 @@ fn killed_at_thirty_moments_and_resumed(#[values(V1_38)] version: Version) {
 }
 
 /// Runs `adopt` and kills it at this moment. Returns `false` if it ended first.
-fn adopt_killed(place: &Place, workload: &str, moment: Moment) -> bool {
-    let gate = Gate::open(place, moment);
+fn adopt_killed(place: &TestNamespace, workload: &str, moment: WriteCrashPoint) -> bool {
+    let gate = CrashProxy::open(place, moment);
     let args = ["adopt", workload, "--yes", "-o=json", "--kubeconfig", gate.kubeconfig.to_str().unwrap()];
     let mut adopting = place.spawn(&args);
     let is_closed = wait_for("the moment, or the end", || {
@@ -111,8 +111,8 @@ fn adopt_killed(place: &Place, workload: &str, moment: Moment) -> bool {
 }
 
 /// Finishes the adoption from a new process.
-fn finish_adoption(place: &Place, workload: &str) {
-    let again = |verb| place.spawn(&[verb, workload, "--yes", "-o=json"]).end();
+fn finish_adoption(place: &TestNamespace, workload: &str) {
+    let again = |verb| place.spawn(&[verb, workload, "--yes", "-o=json"]).wait();
     let resumed = again("resume");
     // Nothing was recorded yet, or the adoption has already ended.
     let ran = if resumed.code == Some(7) { again("adopt") } else { resumed };
@@ -122,11 +122,11 @@ fn finish_adoption(place: &Place, workload: &str) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
-    let place = Place::alone(version, "adopted");
+    let place = TestNamespace::open_exclusive(version, "adopted");
     let place = Arc::new(place);
     let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
     // One more than the highest number of writes, so that the last case is not interrupted.
-    let moments = (1..=WRITES + 2).flat_map(|n| [Moment::Before(n), Moment::After(n)]).enumerate();
+    let moments = (1..=WRITES + 2).flat_map(|n| [WriteCrashPoint::Before(n), WriteCrashPoint::After(n)]).enumerate();
     // One kind per moment: every combination at once would overload two CPUs.
     let threads = moments.map(|(at, moment)| {
         let kind = kinds[at % kinds.len()];
@@ -137,7 +137,7 @@ fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
         std::thread::spawn(move || {
             let before = place.ready_pods(&name, 1);
             let workload = format!("{}/{name}", kind.to_lowercase());
-            place.spawn_rollout(&workload, SET, &["--steps=100%", "--pause=0s"]).end().expect(0);
+            place.spawn_rollout(&workload, SET, &["--steps=100%", "--pause=0s"]).wait().expect(0);
             let killed = adopt_killed(&place, &workload, moment);
             finish_adoption(&place, &workload);
             let spec = place.get(&[&workload])["spec"].clone();

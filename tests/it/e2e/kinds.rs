@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::json;
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_34, V1_37, V1_38};
 use super::manifest::{CPU, MEMORY, container, workload};
 
@@ -13,7 +13,7 @@ use super::manifest::{CPU, MEMORY, container, workload};
 #[case::replica_set("ReplicaSet", 3)]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn every_kind(#[case] kind: &str, #[case] pods: usize, #[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, &kind.to_lowercase());
+    let place = TestNamespace::open(version, &kind.to_lowercase());
     place.start(&workload(kind, "web", pods, vec![container("app")]), pods);
     let name = format!("{}/web", kind.to_lowercase());
     let ran = place.rollout(&name, "app=requests.cpu=25m,requests.memory=20Mi", &["--steps=1,100%"]).expect(0);
@@ -28,7 +28,7 @@ fn every_kind(#[case] kind: &str, #[case] pods: usize, #[values(V1_38, V1_37, V1
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_partial_recommendation_for_a_pod_with_a_sidecar(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, "sidecar");
+    let place = TestNamespace::open(version, "sidecar");
     let mut manifest = workload("Deployment", "web", 2, vec![container("app"), container("log")]);
     let mut proxy = container("proxy");
     proxy["restartPolicy"] = json!("Always");

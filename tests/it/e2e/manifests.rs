@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::Version::{self, V1_37, V1_38};
 use super::manifest::{container, workload};
-use super::{Place, wait_for};
+use super::{TestNamespace, wait_for};
 
 /// Two containers and a sidecar. The resized container is not the first.
 fn web() -> Value {
@@ -39,7 +39,7 @@ fn assert_values(what: &str, object: &str) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn kubectl_accepts_every_export_format(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "export");
+    let place = TestNamespace::open(version, "export");
     place.start(&web(), 1);
     place.rollout("web", "app=requests.cpu=25m", &["--steps=100%", "--set=proxy=requests.memory=20Mi"]).expect(0);
     let folder = tempfile::tempdir().unwrap();
@@ -75,7 +75,7 @@ fn kubectl_accepts_every_export_format(#[values(V1_38)] version: Version) {
 }
 
 /// Installs the `VerticalPodAutoscaler` CRD and leaves it in the cluster.
-fn install_autoscalers(place: &Place) {
+fn install_autoscalers(place: &TestNamespace) {
     let cluster =
         std::path::PathBuf::from(std::env::var_os("KAPR_KUBE_DIR").expect("set by tests/e2e.sh")).join("cluster");
     let unpacked = Command::new(cluster).args(["unpack", "extras"]).output().unwrap();
@@ -85,7 +85,7 @@ fn install_autoscalers(place: &Place) {
 }
 
 /// Writes the status as a recommender would.
-fn recommend(place: &Place, cpu: &str) {
+fn recommend(place: &TestNamespace, cpu: &str) {
     let status =
         json!({"recommendation": {"containerRecommendations": [{"containerName": "app", "target": {"cpu": cpu}}]}});
     let patch = json!({"status": status}).to_string();
@@ -107,7 +107,7 @@ fn autoscaler() -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_real_autoscaler_is_followed(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "vpa");
+    let place = TestNamespace::open(version, "vpa");
     install_autoscalers(&place);
     place.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);
     place.apply(&autoscaler());
@@ -121,5 +121,5 @@ fn a_real_autoscaler_is_followed(#[values(V1_37)] version: Version) {
     assert_eq!(second["target"]["app"]["requests"]["cpu"], "30m", "{second}");
     wait_for("a pod of the second run", || (place.count_at("web", "requests.cpu", "30m") == 1).then_some(()));
     run.signal("INT");
-    run.end().expect(130);
+    run.wait().expect(130);
 }

@@ -39,5 +39,5 @@ mod steps;
 mod stopped;
 mod whole_pod;
 
-pub use cluster::{Place, Pod, Version, wait_for};
+pub use cluster::{Pod, TestNamespace, Version, wait_for};
 pub use process::Running;

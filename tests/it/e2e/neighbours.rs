@@ -5,13 +5,13 @@ use serde_json::json;
 
 use super::Version::{self, V1_38};
 use super::manifest::{container, deployment, workload};
-use super::{Place, wait_for};
+use super::{TestNamespace, wait_for};
 
 /// The limit at startup is derived from real `managedFields` and start times.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "heap");
+    let place = TestNamespace::open(version, "heap");
     place.apply(&json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "jvm"},
         "data": {"JAVA_TOOL_OPTIONS": "-Dtoken=hunter2 -XX:MaxRAMPercentage=75"},
@@ -38,7 +38,7 @@ fn a_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_object_of_an_operator_is_named(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "owner");
+    let place = TestNamespace::open(version, "owner");
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     place.apply(&json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Version::{self, V1_34, V1_38};
 use super::manifest::{CPU, deployment, script, workload};
-use super::{Place, Running, wait_for};
+use super::{Running, TestNamespace, wait_for};
 
 const SET: &str = "app=requests.cpu=25m";
 
@@ -21,7 +21,7 @@ fn let_pass(since: Instant, seconds: u64) {
 }
 
 /// A run whose second step has just begun.
-fn in_the_second_step(place: &Place, more: &[&str]) -> Running {
+fn in_the_second_step(place: &TestNamespace, more: &[&str]) -> Running {
     place.start(&deployment("web", 6), 6);
     let mut running = place.spawn_rollout("web", SET, &[&["--steps=1,100%", "--min-ready=5s"], more].concat());
     running.wait_event("step 1", |event| event["kind"] == "StepStarted" && event["step"] == 1);
@@ -33,15 +33,15 @@ fn is_about_the_server(event: &Value) -> bool {
 }
 
 /// Expects a validated run with no rollback and one patch per pod.
-fn ends_well(place: &Place, running: Running) {
-    let ran = running.end().expect(0);
+fn ends_well(place: &TestNamespace, running: Running) {
+    let ran = running.wait().expect(0);
     assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
     assert!(ran.of_kind("RollbackStarted").is_empty());
     place.assert_all_at("web", "requests.cpu", "25m");
     assert!(place.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
     assert_eq!(place.holder("web"), None);
-    let told = ran.events().into_iter().filter(is_about_the_server).count();
-    assert!(told <= 20, "the outage was reported {told} times:\n{}", ran.stdout);
+    let reported = ran.events().into_iter().filter(is_about_the_server).count();
+    assert!(reported <= 20, "the outage was reported {reported} times:\n{}", ran.stdout);
 }
 
 #[rstest]
@@ -50,13 +50,13 @@ fn the_run_waits_out_an_api_server_or_etcd_outage(
     #[values("kube-apiserver", "etcd")] process: &str,
     #[values(V1_38)] version: Version,
 ) {
-    let place = Place::alone(version, "outage");
+    let place = TestNamespace::open_exclusive(version, "outage");
     let mut running = in_the_second_step(&place, &[]);
     place.cluster(&["stop", process, "--kill"]);
     let since = Instant::now();
-    let told = running.wait_event("told of it", is_about_the_server);
+    let reported = running.wait_event("told of it", is_about_the_server);
     assert!(since.elapsed() <= Duration::from_secs(5), "told after {:?}", since.elapsed());
-    assert!(!told["on"]["message"].as_str().unwrap().is_empty(), "{told}");
+    assert!(!reported["on"]["message"].as_str().unwrap().is_empty(), "{reported}");
     let_pass(since, 20);
     place.cluster(&["start", process]);
     ends_well(&place, running);
@@ -68,7 +68,7 @@ fn the_run_waits_out_an_api_server_or_etcd_outage(
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
-    let place = Place::alone(version, "kubelet");
+    let place = TestNamespace::open_exclusive(version, "kubelet");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=5s", "--resize-timeout=150s"]);
     running.wait_at_target(0);
@@ -90,7 +90,7 @@ fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] version: Version) {
-    let place = Place::alone(version, "prometheus");
+    let place = TestNamespace::open_exclusive(version, "prometheus");
     let mut app = script("app", "while :; do i=0; while [ $i -lt 500 ]; do i=$((i+1)); done; usleep 40000; done");
     app["resources"]["limits"] = json!({"cpu": "300m", "memory": "24Mi"});
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);
@@ -103,7 +103,7 @@ fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] versio
     });
     running.wait_event("the settle gate", |event| event["on"]["reason"] == "Settling");
     place.cluster(&["stop", "prometheus"]);
-    let held = running.end().expect(11);
+    let held = running.wait().expect(11);
     place.cluster(&["start", "prometheus"]);
     let result = held.result();
     assert_eq!(result["outcome"], "Inconclusive");
@@ -112,18 +112,18 @@ fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] versio
     assert_eq!(errors.count(), 4);
     assert!(held.of_kind("RollbackStarted").is_empty());
     let record = place.record("deployment-web");
-    assert!(record.active().is_some() && record.folded.denied.is_empty(), "{record:?}");
+    assert!(record.active().is_some() && record.compacted.denied.is_empty(), "{record:?}");
     assert_eq!(place.count_at("web", "limits.memory", "28Mi"), 1);
     assert_eq!(place.holder("web"), None);
 
-    let resumed = place.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).end().expect(0);
+    let resumed = place.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).wait().expect(0);
     assert_eq!(resumed.result()["outcome"], "ValidatedWithoutPersistence");
     let pods = place.pods("web");
     assert_eq!(pods.iter().filter(|pod| pod.json["metadata"]["generation"] == 2).count(), 1);
 }
 
 /// Uncordons the node on drop, even if the test fails.
-struct Cordoned<'a>(&'a Place);
+struct Cordoned<'a>(&'a TestNamespace);
 
 impl Drop for Cordoned<'_> {
     fn drop(&mut self) {
@@ -131,7 +131,7 @@ impl Drop for Cordoned<'_> {
     }
 }
 
-fn drain(place: &Place) -> Cordoned<'_> {
+fn drain(place: &TestNamespace) -> Cordoned<'_> {
     let cordoned = Cordoned(place);
     place.kubectl(&["drain", "localhost", "--pod-selector=app=web", "--disable-eviction=false", "--timeout=60s"]);
     cordoned
@@ -140,7 +140,7 @@ fn drain(place: &Place) -> Cordoned<'_> {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version) {
-    let place = Place::alone(version, "drained");
+    let place = TestNamespace::open_exclusive(version, "drained");
     place.start(&deployment("web", 3), 3);
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s"]);
     running.wait_at_target(0);
@@ -148,7 +148,7 @@ fn a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version
     running.wait_event("the wait for pods", |event| event["on"]["reason"] == "NoPods");
     drop(cordoned);
     // The replacement pods are resized.
-    let ran = running.end().expect(0);
+    let ran = running.wait().expect(0);
     assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
     place.assert_all_at("web", "requests.cpu", "25m");
 }
@@ -156,16 +156,16 @@ fn a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_drained_node_stays_cordoned(#[values(V1_38)] version: Version) {
-    let place = Place::alone(version, "away");
+    let place = TestNamespace::open_exclusive(version, "away");
     place.start(&deployment("web", 3), 3);
     let flags = ["--steps=1,100%", "--pause=60s", "--resize-timeout=8s"];
     let mut running = place.spawn_rollout("web", SET, &flags);
     running.wait_at_target(0);
     let _cordoned = drain(&place);
-    let ran = running.end().expect(3);
+    let ran = running.wait().expect(3);
     assert_eq!(ran.result()["cause"]["reason"], "NothingLeft");
     let record = place.record("deployment-web");
-    assert!(record.active().is_none() && record.folded.denied.is_empty(), "{record:?}");
+    assert!(record.active().is_none() && record.compacted.denied.is_empty(), "{record:?}");
     assert!(
         place.pods("web").iter().all(|pod| pod.json["spec"]["containers"][0]["resources"]["requests"]["cpu"] == CPU)
     );

@@ -7,15 +7,15 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use kapr::core::analysis::selector::{Selector, Whose};
+use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::source::PrometheusSource;
-use kapr::core::past::{Found, Past, Risk};
+use kapr::core::past::{UsageHistory, UsageQueries, UsageRisk};
 use kapr::core::workload::{WorkloadKind, WorkloadRef};
-use kapr::engine::look_back;
+use kapr::engine::query_usage_history;
 use kapr::metrics::Metrics as _;
 use kapr::source::set;
 
-use super::Place;
+use super::TestNamespace;
 use crate::metrics::by_url;
 
 const MINUTE: i64 = 60;
@@ -32,7 +32,7 @@ impl Drop for Server {
 }
 
 /// One pod's lifetime in seconds of the week, with its CPU in millicores, memory and restarts over time.
-struct Life {
+struct PodHistory {
     pod: &'static str,
     created: i64,
     deleted: i64,
@@ -46,8 +46,8 @@ const BURST: std::ops::Range<i64> = 2 * DAY..2 * DAY + 60 * MINUTE;
 /// There are no samples for the sixth day.
 const GAP: std::ops::Range<i64> = 5 * DAY..6 * DAY;
 
-const LIVES: [Life; 2] = [
-    Life {
+const LIVES: [PodHistory; 2] = [
+    PodHistory {
         pod: "web-5d5f9d9f6c-aaaaa",
         created: 0,
         deleted: 3 * DAY,
@@ -55,7 +55,7 @@ const LIVES: [Life; 2] = [
         memory: |_| 50 * MIB,
         restarts: |_| 3,
     },
-    Life {
+    PodHistory {
         pod: "web-5d5f9d9f6c-bbbbb",
         created: 3 * DAY,
         deleted: 7 * DAY,
@@ -67,7 +67,7 @@ const LIVES: [Life; 2] = [
 
 fn samples(begin: i64) -> String {
     let mut out = String::new();
-    let mut family = |name: &str, kind: &str, value: &dyn Fn(&Life, i64, &mut f64) -> f64| {
+    let mut family = |name: &str, kind: &str, value: &dyn Fn(&PodHistory, i64, &mut f64) -> f64| {
         let _ = writeln!(out, "# TYPE {name} {kind}");
         let suffix = if kind == "counter" { "_total" } else { "" };
         for job in ["one", "two"] {
@@ -101,7 +101,7 @@ fn samples(begin: i64) -> String {
 }
 
 async fn serve(folder: &Path, begin: i64) -> (Server, String) {
-    let tools = Place::unpack("prometheus");
+    let tools = TestNamespace::unpack("prometheus");
     let text = folder.join("week.om");
     std::fs::write(&text, samples(begin)).unwrap();
     let data = folder.join("data");
@@ -141,17 +141,20 @@ async fn usage_history_matches_the_known_week() {
     let (_server, url) = serve(folder.path(), begin).await;
     let source = PrometheusSource { url: Some(url.clone()), ..PrometheusSource::default() };
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-    let selector =
-        Selector { whose: Whose::Workload(&workload), source: &source, lookback: Duration::from_hours(7 * 24) };
+    let selector = SeriesSelector {
+        scope: SelectorScope::Workload(&workload),
+        source: &source,
+        lookback: Duration::from_hours(7 * 24),
+    };
     let wanted =
         set::parse_all(&["app=requests.cpu=150m,limits.cpu=250m,limits.memory=128Mi".to_owned()]).unwrap()["app"];
-    let past = Past { selector, container: "app", wanted: &wanted };
-    let found = look_back(&by_url(&url, |_| {}), &past, Timestamp::from_second(now).unwrap()).await.unwrap();
+    let past = UsageQueries { selector, container: "app", target: &wanted };
+    let found = query_usage_history(&by_url(&url, |_| {}), &past, Timestamp::from_second(now).unwrap()).await.unwrap();
 
     let memory = found.memory.clone().unwrap();
     let peak = Timestamp::from_second(begin + PEAK).unwrap();
     assert_eq!((memory.value, &*memory.pod, memory.at), (200 << 20, "web-5d5f9d9f6c-bbbbb", Some(peak)));
-    assert_eq!(found.risk(), Risk::Memory);
+    assert_eq!(found.risk(), UsageRisk::Memory);
     // An hour has twelve samples; the averages at its edges are partial.
     assert!(matches!(found.above_limit, Some(11..=13)), "{found:?}");
     assert!(matches!(found.above_request, Some(12..=14)), "{found:?}");
@@ -161,8 +164,9 @@ async fn usage_history_matches_the_known_week() {
     assert!((SignedDuration::from_hours(23)..=SignedDuration::from_hours(25)).contains(&missing), "{found:?}");
     assert_eq!((found.restarts, found.oom_kills), (Some(1), Some(1)), "each copy of a series once");
 
-    let missing = Past { container: "other", ..past };
-    let found: Found = look_back(&by_url(&url, |_| {}), &missing, Timestamp::from_second(now).unwrap()).await.unwrap();
-    let (warns, sentence) = found.sentences().remove(0);
-    assert!(warns && sentence.contains("usage is unknown"), "{sentence}");
+    let missing = UsageQueries { container: "other", ..past };
+    let found: UsageHistory =
+        query_usage_history(&by_url(&url, |_| {}), &missing, Timestamp::from_second(now).unwrap()).await.unwrap();
+    let (warns, message) = found.findings().remove(0);
+    assert!(warns && message.contains("usage is unknown"), "{message}");
 }

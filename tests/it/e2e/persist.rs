@@ -3,11 +3,11 @@
 
 use std::cell::RefCell;
 
-use kapr::core::rollout::outcome::Ending;
+use kapr::core::rollout::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_34, V1_38};
 use super::manifest::{container, deployment, workload};
 
@@ -16,7 +16,7 @@ const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 /// A workload whose template receives a sequence of writes.
 struct Story<'a> {
-    place: &'a Place,
+    place: &'a TestNamespace,
     name: String,
     manifest: Value,
     /// The template after the previous step.
@@ -94,7 +94,7 @@ fn what_each_write_does_to_the_template(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38)] version: Version,
 ) {
-    let place = Place::open(version, &format!("persist-{}", kind.to_lowercase()));
+    let place = TestNamespace::open(version, &format!("persist-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
     let story = Story { place: &place, name: name.clone(), manifest: manifest(kind), last: RefCell::default() };
     place.start(&story.manifest, 1);
@@ -125,7 +125,7 @@ fn what_each_write_does_to_the_template(
     let status = place.kapr(&["status", &name, "-o=json"]).expect(0);
     assert_eq!(serde_json::from_str::<Value>(&status.stdout).unwrap()["run"]["state"], "Persisted");
     let record = place.record(&format!("{}-web", kind.to_lowercase()));
-    assert!(record.folded.persistence.unwrap().persisted.is_some());
+    assert!(record.compacted.persistence.unwrap().persisted.is_some());
     if kind != "DaemonSet" {
         story.expect("scale to nothing", || story.kubectl(&["scale"], &["--replicas=0"]), WANT, true, false);
     }
@@ -201,7 +201,7 @@ fn opted_out(story: &Story<'_>) {
 }
 
 /// Names of the policies for this namespace.
-fn policies(place: &Place) -> Vec<String> {
+fn policies(place: &TestNamespace) -> Vec<String> {
     let kinds = "mutatingadmissionpolicies,mutatingadmissionpolicybindings,validatingadmissionpolicies,validatingadmissionpolicybindings";
     let names = place.kubectl(&["get", kinds, "-o=name"]);
     names.lines().filter(|name| name.contains(&format!("-{}.", place.namespace))).map(str::to_owned).collect()
@@ -213,7 +213,7 @@ fn new_pods_get_the_values_before_the_template_has_them(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38)] version: Version,
 ) {
-    let place = Place::open(version, &format!("newborn-{}", kind.to_lowercase()));
+    let place = TestNamespace::open(version, &format!("newborn-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
     let manifest = workload(kind, "web", 1, vec![sized("app", "20m", "16Mi")]);
     let old = place.start(&manifest, 1).remove(0);
@@ -240,13 +240,13 @@ fn new_pods_get_the_values_before_the_template_has_them(
     // Clearing removes the policies and the persistence record.
     place.kapr(&["persist", "clear", &name, "--yes"]).expect(0);
     assert_eq!(policies(&place), [""; 0]);
-    assert_eq!(place.record(&format!("{}-web", kind.to_lowercase())).folded.persistence, None);
+    assert_eq!(place.record(&format!("{}-web", kind.to_lowercase())).compacted.persistence, None);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "again");
+    let place = TestNamespace::open(version, "again");
     place.start(&deployment("web", 2), 2);
     let next_image = || {
         let sent = place.try_kubectl(
@@ -264,9 +264,9 @@ fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values
     running.wait_at_target(0);
     assert_eq!(next_image(), "20m");
     running.signal("INT");
-    running.end().expect(130);
+    running.wait().expect(130);
     let record = place.record("deployment-web");
-    assert_eq!(record.folded.runs[0].ending, Ending::ValidatedWithoutPersistence);
+    assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
     // The rollback restores the pods' previous values, which differ from the template.
     place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
     place.assert_all_at("web", "requests.cpu", "25m");
@@ -288,7 +288,7 @@ fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] version: Version) {
-    let place = Place::open(version, "persist");
+    let place = TestNamespace::open(version, "persist");
     place.start(&deployment("web", 1), 1);
     let refused = place.rollout("web", "app=requests.cpu=25m", &[TEMPLATE]).expect(7);
     for part in ["v1.34.4", "1.36", "kubectl kapr export deployment/web"] {
@@ -301,7 +301,7 @@ fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] versi
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "persist-again");
+    let place = TestNamespace::open(version, "persist-again");
     place.start(&deployment("web", 2), 2);
     place.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[TEMPLATE]].concat()).expect(0);
     let name = format!("kapr-template-{}.deployments.web", place.namespace);

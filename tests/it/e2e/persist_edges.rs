@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kapr::core::persist::{Decision, Order, Persist, Template, decide};
+use kapr::core::persist::{Persist, PersistDecision, PersistRequest, TemplateResources, decide};
 use kapr::core::quantity::Millicores;
 use kapr::core::resources::{Amounts, ContainerResources, Resources};
 use kapr::core::revision::Revision;
@@ -10,7 +10,7 @@ use kapr::core::workload::{WorkloadKind, WorkloadRef};
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_38};
 use super::manifest::{deployment, workload};
 
@@ -20,7 +20,7 @@ const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "author");
+    let place = TestNamespace::open(version, "author");
     place.start(&deployment("web", 1), 1);
     place.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
     place.kubectl(&["create", "role", "resize", "--verb=patch", "--resource=pods/resize"]);
@@ -61,7 +61,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "quota");
+    let place = TestNamespace::open(version, "quota");
     place.start(&deployment("web", 1), 1);
     place.apply(&json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "small"},
@@ -80,7 +80,7 @@ fn values_that_would_stop_the_next_pods_are_refused(#[values(V1_38)] version: Ve
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "cost");
+    let place = TestNamespace::open(version, "cost");
     let env = (0..1000).map(|n| json!({"name": format!("NAME_{n}"), "value": format!("value{n}")})).collect::<Vec<_>>();
     let large = |n: usize| {
         json!({
@@ -91,11 +91,11 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
     let manifest = workload("Deployment", "web", 0, (0..32).map(large).collect());
     // Too large for the annotation that `kubectl apply` writes.
     place.try_kubectl(&["create", "-f", "-"], &manifest.to_string()).unwrap();
-    let template = Template::of(&place.get(&["deployment/web"])).unwrap();
+    let template = TemplateResources::of(&place.get(&["deployment/web"])).unwrap();
     let values =
         Resources { requests: Amounts { cpu: Some(Millicores::new(30)), memory: None }, limits: Amounts::default() };
     let target = (0..32).map(|n| (format!("c{n}"), values)).collect::<ContainerResources>();
-    let order = Order {
+    let order = PersistRequest {
         workload: WorkloadRef {
             kind: WorkloadKind::Deployment,
             namespace: place.namespace.clone(),
@@ -106,11 +106,11 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
         mode: Persist::AdmissionOnNextPodTemplateChange,
         warn: false,
         by: "test".into(),
-        proven: target.clone(),
+        validated: target.clone(),
         target,
         owners: BTreeSet::new(),
     };
-    let Decision::Write { drafts } = decide(&order, &template, None, &[]) else { panic!("nothing to write") };
+    let PersistDecision::Write { drafts } = decide(&order, &template, None, &[]) else { panic!("nothing to write") };
     // Surface evaluation errors instead of ignoring them.
     let text = drafts[0].text.replace("failurePolicy: Ignore", "failurePolicy: Fail");
     place.try_kubectl(&["apply", "-f", "-"], &text).unwrap();

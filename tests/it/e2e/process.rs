@@ -8,16 +8,16 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::cluster::{PATIENCE, Place, wait_for};
+use super::cluster::{PATIENCE, TestNamespace, wait_for};
 
 /// The output of a finished process.
 #[derive(Debug)]
-pub struct Ran {
+pub struct ProcessOutput {
     pub stdout: String,
     pub stderr: String,
     /// `None` if it was killed by a signal.
     pub code: Option<i32>,
-    pub took: Duration,
+    pub elapsed: Duration,
 }
 
 /// A running process, killed on drop.
@@ -27,15 +27,15 @@ pub struct Running {
     started: std::time::Instant,
 }
 
-impl Place {
+impl TestNamespace {
     /// Runs a command to completion.
-    pub fn kapr(&self, args: &[&str]) -> Ran {
-        self.spawn(args).end()
+    pub fn kapr(&self, args: &[&str]) -> ProcessOutput {
+        self.spawn(args).wait()
     }
 
     /// Runs `rollout deployment/NAME --set SET` to completion, with short pauses and JSON output.
-    pub fn rollout(&self, name: &str, set: &str, more: &[&str]) -> Ran {
-        self.spawn_rollout(name, set, more).end()
+    pub fn rollout(&self, name: &str, set: &str, more: &[&str]) -> ProcessOutput {
+        self.spawn_rollout(name, set, more).wait()
     }
 
     pub fn spawn_rollout(&self, name: &str, set: &str, more: &[&str]) -> Running {
@@ -130,13 +130,13 @@ impl Running {
     }
 
     /// `kill -9`.
-    pub fn kill(mut self) -> Ran {
+    pub fn kill(mut self) -> ProcessOutput {
         self.child.kill().unwrap();
-        self.end()
+        self.wait()
     }
 
     /// Waits for the process to exit.
-    pub fn end(mut self) -> Ran {
+    pub fn wait(mut self) -> ProcessOutput {
         let status: ExitStatus = {
             let end = std::time::Instant::now() + PATIENCE;
             loop {
@@ -152,11 +152,11 @@ impl Running {
                 std::thread::sleep(Duration::from_millis(20));
             }
         };
-        Ran {
+        ProcessOutput {
             stdout: self.text("stdout"),
             stderr: self.text("stderr"),
             code: status.code(),
-            took: self.started.elapsed(),
+            elapsed: self.started.elapsed(),
         }
     }
 }
@@ -168,7 +168,7 @@ impl Drop for Running {
     }
 }
 
-impl Ran {
+impl ProcessOutput {
     #[track_caller]
     pub fn expect(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "\n{}{}", self.stdout, self.stderr);
@@ -194,7 +194,7 @@ impl Ran {
     }
 
     /// The pods that each step selected.
-    pub fn taken(&self) -> Vec<Vec<String>> {
+    pub fn selected_pods(&self) -> Vec<Vec<String>> {
         let names = |event: &Value| {
             let pods = event["pods"].as_array().unwrap();
             pods.iter().map(|pod| pod.as_str().unwrap().to_owned()).collect()
@@ -203,7 +203,7 @@ impl Ran {
     }
 
     /// The messages of pod events with this state.
-    pub fn said(&self, state: &str) -> Vec<String> {
+    pub fn pod_messages(&self, state: &str) -> Vec<String> {
         let pods = self.of_kind("Pod").into_iter().filter(|event| event["state"] == state);
         pods.map(|event| event["message"].as_str().unwrap_or_default().to_owned()).collect()
     }

@@ -5,21 +5,21 @@ use std::io::Read as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
-use kapr::core::journal::{Append, Folded, Record, Run};
+use kapr::core::journal::{Append, CompactedHistory, Record, Run};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::cluster::Place;
+use super::cluster::TestNamespace;
 
-impl Place {
+impl TestNamespace {
     /// The record of a workload such as `deployment-web`.
     pub fn record(&self, workload: &str) -> Record {
         let map = self.get(&["configmap", &format!("kapr-{workload}")]);
         let data = map["binaryData"].as_object().unwrap();
-        let folded = data.get("folded").map(unpack::<Folded>).unwrap_or_default();
+        let folded = data.get("folded").map(unpack::<CompactedHistory>).unwrap_or_default();
         let mut keys = data.keys().filter(|key| key.starts_with('e')).collect::<Vec<_>>();
         keys.sort();
-        Record::fold(folded, keys.into_iter().map(|key| unpack::<Append>(&data[key]))).unwrap()
+        Record::replay(folded, keys.into_iter().map(|key| unpack::<Append>(&data[key]))).unwrap()
     }
 
     /// The last run of a deployment.

@@ -1,11 +1,11 @@
 //! Resizes that the node, validation, admission or RBAC rejects.
 
 use kapr::core::rollout::cause::Cause;
-use kapr::core::rollout::outcome::Ending;
+use kapr::core::rollout::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::json;
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_38};
 use super::manifest::{CPU, MEMORY, deployment};
 
@@ -15,13 +15,13 @@ const HUGE: &str = "app=requests.cpu=500";
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "huge");
+    let place = TestNamespace::open(version, "huge");
     place.start(&deployment("web", 3), 3);
     let ran = place.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
 
     // 1.37 rejects the patch and 1.34 reports it through the kubelet, with the same result.
-    let said = ran.said("Infeasible").pop().unwrap();
-    assert!(said.to_lowercase().contains("node didn't have enough"), "{said}");
+    let output = ran.pod_messages("Infeasible").pop().unwrap();
+    assert!(output.to_lowercase().contains("node didn't have enough"), "{output}");
     let result = ran.result();
     assert_eq!((&result["outcome"], &result["cause"]["reason"]), (&json!("RolledBack"), &json!("Infeasible")));
     place.assert_all_at("web", "requests.cpu", CPU);
@@ -30,7 +30,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
     let run = record.run.clone().unwrap();
     let revision = run.started.revision.clone();
     assert!(matches!(record.denial(&revision).unwrap().cause, Cause::Infeasible { .. }));
-    assert_eq!(run.intents.len(), 1, "the first step found it out");
+    assert_eq!(run.pods.len(), 1, "the first step found it out");
 
     // The denial persists: a retry is refused with the original evidence.
     let again = place.rollout("web", HUGE, &[]).expect(7);
@@ -49,12 +49,12 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn infeasible_after_a_good_step_brings_every_pod_back(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "mixed");
+    let place = TestNamespace::open(version, "mixed");
     place.start(&deployment("web", 4), 4);
     let mut running = place.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%", "--pause=60s"]);
     running.wait_at_target(0);
     running.signal("INT");
-    running.end().expect(130);
+    running.wait().expect(130);
     assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
 
     // A new revision supersedes the run and fails. Pods return to their values from before both runs.
@@ -62,13 +62,13 @@ fn infeasible_after_a_good_step_brings_every_pod_back(#[values(V1_38)] version: 
     assert_eq!(ran.result()["cause"]["reason"], "Infeasible");
     place.assert_all_at("web", "requests.cpu", CPU);
     let record = place.record("deployment-web");
-    assert_eq!(record.folded.runs.last().unwrap().ending, Ending::Superseded { by_run: 2 });
+    assert_eq!(record.compacted.runs.last().unwrap().outcome, RunOutcome::Superseded { by_run: 2 });
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "oneway");
+    let place = TestNamespace::open(version, "oneway");
     place.start(&deployment("web", 2), 2);
     let refused = place.rollout("web", "app=limits.cpu=100m", &[]).expect(7);
     assert!(refused.stderr.contains("limits.cpu") && refused.stderr.contains("--allow-one-way"), "{}", refused.stderr);
@@ -79,14 +79,18 @@ fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
 
     // A limit cannot be removed, so the rollback reports that and names the pods.
     let undone = place.kapr(&["rollback", "deploy/web", "--yes", "-o=json"]).expect(4);
-    assert_eq!(undone.said("NotRestored").len(), 2);
-    assert!(undone.said("NotRestored")[0].contains("cannot be removed in place"), "{:?}", undone.said("NotRestored"));
+    assert_eq!(undone.pod_messages("NotRestored").len(), 2);
+    assert!(
+        undone.pod_messages("NotRestored")[0].contains("cannot be removed in place"),
+        "{:?}",
+        undone.pod_messages("NotRestored")
+    );
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_qos_class_change_is_refused(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "qos");
+    let place = TestNamespace::open(version, "qos");
     place.start(&deployment("web", 1), 1);
     let set = format!("app=limits.cpu={CPU},limits.memory={MEMORY}");
     let refused = place.rollout("web", &set, &["--allow-one-way"]).expect(7);
@@ -96,7 +100,7 @@ fn a_qos_class_change_is_refused(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_limit_range_fails_preflight(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "ranges");
+    let place = TestNamespace::open(version, "ranges");
     place.start(&deployment("web", 2), 2);
     place.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"},
@@ -110,7 +114,7 @@ fn a_limit_range_fails_preflight(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_limit_added_by_admission_is_refused(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "defaults");
+    let place = TestNamespace::open(version, "defaults");
     place.start(&deployment("web", 2), 2);
     // The pods predate the LimitRange, so any resize would add its default CPU limit.
     place.apply(&json!({
@@ -125,7 +129,7 @@ fn a_limit_added_by_admission_is_refused(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_role_edit_alone_lacks_the_resize(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "rights");
+    let place = TestNamespace::open(version, "rights");
     place.start(&deployment("web", 2), 2);
     place.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
     let refused = place.rollout("web", "app=requests.cpu=25m", &["--as=eve"]).expect(7);

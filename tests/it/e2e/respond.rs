@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 
 use super::Version::{self, V1_38};
 use super::manifest::deployment;
-use super::{Place, Running};
+use super::{Running, TestNamespace};
 
 const FIRST: &str = "first.acme.io/x";
 const SECOND: &str = "second.acme.io/x";
 
 /// A Deployment whose pods list both responders, and a PDB with `maxUnavailable: 1`.
-fn web(place: &Place, replicas: usize) {
+fn web(place: &TestNamespace, replicas: usize) {
     let mut web = deployment("web", replicas);
     web["spec"]["template"]["spec"]["evictionResponders"] =
         json!([{"name": SECOND, "priority": 10000}, {"name": FIRST, "priority": 10001}]);
@@ -22,7 +22,7 @@ fn web(place: &Place, replicas: usize) {
     );
 }
 
-fn respond(place: &Place, name: &str, command: &str) -> Running {
+fn respond(place: &TestNamespace, name: &str, command: &str) -> Running {
     let mut running = place.spawn(&["respond", "--name", name, "--exec", command, "-o=json"]);
     running.wait_event("it listens", |event| event["kind"] == "Listening");
     running
@@ -49,7 +49,7 @@ fn turns(events: &[Value]) -> Vec<(String, String)> {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "respond");
+    let place = TestNamespace::open(version, "respond");
     web(&place, 3);
     let first = respond(&place, FIRST, "echo half; sleep 0.5; test -n \"$KAPR_POD_UID\"");
     let second = respond(&place, SECOND, "exit 3");
@@ -58,7 +58,7 @@ fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Vers
     for running in [&first, &second] {
         running.signal("TERM");
     }
-    let (first, second) = (first.end().expect(143), second.end().expect(143));
+    let (first, second) = (first.wait().expect(143), second.wait().expect(143));
     assert_eq!((&first.result()["done"], &second.result()["declined"]), (&json!(3), &json!(3)));
 
     let events = evicted.events();
@@ -75,7 +75,7 @@ fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Vers
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_new_process_continues_after_a_killed_responder(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "followed");
+    let place = TestNamespace::open(version, "followed");
     web(&place, 1);
     let mut killed = respond(&place, FIRST, "sleep 1000");
     let second = respond(&place, SECOND, "true");
@@ -83,10 +83,10 @@ fn a_new_process_continues_after_a_killed_responder(#[values(V1_38)] version: Ve
     killed.wait_event("its turn", |event| event["state"] == "Begun");
     killed.kill();
     let follower = respond(&place, FIRST, "true");
-    evicting.end().expect(0);
+    evicting.wait().expect(0);
     for running in [&follower, &second] {
         running.signal("INT");
     }
-    assert_eq!(follower.end().expect(130).result()["done"], 1);
-    second.end().expect(130);
+    assert_eq!(follower.wait().expect(130).result()["done"], 1);
+    second.wait().expect(130);
 }

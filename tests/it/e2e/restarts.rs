@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Version::{self, V1_34, V1_37, V1_38};
 use super::manifest::{CPU, container, restarting, script, workload};
-use super::{Place, Pod};
+use super::{Pod, TestNamespace};
 
 /// A `kubectl get pods -w` that records every change of a workload's pods.
 struct Watch {
@@ -18,7 +18,7 @@ struct Watch {
 }
 
 impl Watch {
-    fn start(place: &Place, name: &str) -> Self {
+    fn start(place: &TestNamespace, name: &str) -> Self {
         let seen = tempfile::NamedTempFile::new().unwrap();
         let mut command = Command::new(place.kubectl_path());
         command.arg("--kubeconfig").arg(&place.kubeconfig).args([
@@ -35,7 +35,7 @@ impl Watch {
     }
 
     /// The most pods that were not ready at the same time.
-    fn most_away(mut self) -> usize {
+    fn max_unavailable(mut self) -> usize {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
         self.seen.flush().unwrap();
@@ -54,7 +54,7 @@ impl Watch {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn one_restart_each_and_one_at_a_time(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, "restart");
+    let place = TestNamespace::open(version, "restart");
     let mut app = restarting(container("app"), "cpu");
     // Stay unready long enough for the watch to see it.
     app["readinessProbe"] = json!({"exec": {"command": ["true"]}, "initialDelaySeconds": 2, "periodSeconds": 1});
@@ -63,14 +63,14 @@ fn one_restart_each_and_one_at_a_time(#[values(V1_38, V1_37, V1_34)] version: Ve
     place.rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%"]).expect(0);
     place.assert_all_at("web", "requests.cpu", "25m");
     assert_eq!(place.pods("web").iter().map(|pod| pod.restarts("app")).collect::<Vec<_>>(), [1, 1, 1, 1]);
-    assert_eq!(watch.most_away(), 1);
+    assert_eq!(watch.max_unavailable(), 1);
 
     // The rollback restarts them again, also one at a time.
     let watch = Watch::start(&place, "web");
     place.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
     place.assert_all_at("web", "requests.cpu", CPU);
     assert_eq!(place.pods("web").iter().map(|pod| pod.restarts("app")).collect::<Vec<_>>(), [2, 2, 2, 2]);
-    assert_eq!(watch.most_away(), 1);
+    assert_eq!(watch.max_unavailable(), 1);
 }
 
 /// A container that exits soon after it was started with more CPU than it had at first.
@@ -84,7 +84,7 @@ fn fragile() -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, "crash");
+    let place = TestNamespace::open(version, "crash");
     place.start(&workload("Deployment", "web", 2, vec![restarting(fragile(), "cpu")]), 2);
     let ran = place.rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]).expect(3);
     let cause = ran.result()["cause"].clone();
@@ -98,7 +98,7 @@ fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_37, V1_34)] versio
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_crash_without_a_restart_policy_fails_the_step(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, "dies");
+    let place = TestNamespace::open(version, "dies");
     // Exits once when a file appears, unrelated to the resize. The file outlives the container, so it is removed first.
     let app = script("app", "until [ -e /dev/shm/go ]; do sleep 0.2; done; rm /dev/shm/go; exit 4");
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);
@@ -106,7 +106,7 @@ fn a_crash_without_a_restart_policy_fails_the_step(#[values(V1_38, V1_37, V1_34)
     let taken = running.wait_event("step", |event| event["kind"] == "StepStarted")["pods"][0].clone();
     running.wait_at_target(0);
     let _ = place.try_kubectl(&["exec", taken.as_str().unwrap(), "--", "touch", "/dev/shm/go"], "");
-    let ran = running.end().expect(3);
+    let ran = running.wait().expect(3);
     let cause = ran.result()["cause"].clone();
     assert_eq!(cause["reason"], "Unhealthy");
     assert!(cause["message"].as_str().unwrap().contains("exit code 4"), "{cause}");

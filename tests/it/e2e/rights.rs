@@ -1,11 +1,11 @@
 //! Real RBAC: docs/rbac.yaml is sufficient, the built-in roles are not, and a permission can be revoked during a run.
 
 use kapr::core::exit::Exit;
-use kapr::core::rollout::outcome::Stop;
+use kapr::core::rollout::outcome::StopReason;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_38};
 use super::manifest::{CPU, deployment};
 
@@ -24,19 +24,19 @@ fn rules(without: &str) -> Value {
 }
 
 /// Applies the rules as a Role in the test namespace.
-fn grant(place: &Place, rules: &Value) {
+fn grant(place: &TestNamespace, rules: &Value) {
     place.apply(&json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "kapr"}, "rules": rules,
     }));
 }
 
-fn bind(place: &Place, user: &str) {
+fn bind(place: &TestNamespace, user: &str) {
     place.kubectl(&["create", "rolebinding", user, "--role=kapr", &format!("--user={user}")]);
     wait_allowed(place, user, true, &["list", "pods"]);
 }
 
 /// Waits for an RBAC change to reach the authorizer.
-fn wait_allowed(place: &Place, user: &str, allowed: bool, question: &[&str]) {
+fn wait_allowed(place: &TestNamespace, user: &str, allowed: bool, question: &[&str]) {
     let user = format!("--as={user}");
     super::wait_for("the authorizer to know", || {
         let answer = place.try_kubectl(&[&["auth", "can-i"], question, &[user.as_str()]].concat(), "");
@@ -47,7 +47,7 @@ fn wait_allowed(place: &Place, user: &str, allowed: bool, question: &[&str]) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "document");
+    let place = TestNamespace::open(version, "document");
     place.start(&deployment("web", 3), 3);
     grant(&place, &rules(""));
     bind(&place, "mia");
@@ -61,7 +61,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
     let mut running = place.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=8s", mia]);
     running.wait_at_target(0);
     running.signal("INT");
-    running.end().expect(130);
+    running.wait().expect(130);
     let status = place.kapr(&["status", "deploy/web", mia]).expect(0);
     assert!(status.stdout.contains("kubectl kapr resume"), "{}", status.stdout);
     place.kapr(&["resume", "deploy/web", "--yes", "-o=json", mia]).expect(0);
@@ -75,7 +75,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
     assert!(planned.stdout.contains("kubectl kapr allow deployment/web"), "{}", planned.stdout);
     let denied = place.kapr(&["denied", "deploy/web", "-o=json", mia]).expect(0);
     let record = place.record("deployment-web");
-    let revision = record.folded.denied.keys().next().unwrap();
+    let revision = record.compacted.denied.keys().next().unwrap();
     assert!(denied.stdout.contains(&revision[..10]), "{}", denied.stdout);
     place.kapr(&["allow", "deploy/web", revision, mia]).expect(0);
     place.kapr(&["status", mia]).expect(0);
@@ -84,7 +84,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn check_grants_what_the_built_in_roles_lack(#[values(V1_38)] version: Version, #[values("edit", "admin")] role: &str) {
-    let place = Place::open(version, role);
+    let place = TestNamespace::open(version, role);
     place.start(&deployment("web", 2), 2);
     place.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=eve"]);
     wait_allowed(&place, "eve", true, &["list", "pods"]);
@@ -117,7 +117,7 @@ fn a_revoked_permission_stops_the_run(
     #[case] resource: &str,
     #[case] question: &[&str],
 ) {
-    let place = Place::open(version, &format!("lost-{}", resource.replace('/', "-")));
+    let place = TestNamespace::open(version, &format!("lost-{}", resource.replace('/', "-")));
     place.start(&deployment("web", 3), 3);
     grant(&place, &rules(""));
     bind(&place, "mia");
@@ -128,7 +128,7 @@ fn a_revoked_permission_stops_the_run(
     } else {
         grant(&place, &rules(resource));
     }
-    let stopped = running.end().expect(i32::from(Exit::RefusedBefore.code()));
+    let stopped = running.wait().expect(i32::from(Exit::Refused.code()));
     let result = stopped.result();
     assert_eq!(result["outcome"], "Refused");
     let message = result["message"].as_str().unwrap();
@@ -136,11 +136,11 @@ fn a_revoked_permission_stops_the_run(
     assert!(result["next"].to_string().contains("kubectl kapr resume"), "{result}");
     assert_eq!(place.count_at("web", "requests.cpu", "25m"), 1);
     let record = place.record("deployment-web");
-    assert!(record.folded.denied.is_empty());
+    assert!(record.compacted.denied.is_empty());
     let run = record.active().unwrap();
     // The stop is recorded if the record is still writable.
     if resource != "configmaps" && !resource.is_empty() {
-        assert!(matches!(run.stopped, Some(Stop::Refused { .. })), "{:?}", run.stopped);
+        assert!(matches!(run.stopped, Some(StopReason::Refused { .. })), "{:?}", run.stopped);
     }
 
     wait_allowed(&place, "mia", false, question);

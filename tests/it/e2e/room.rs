@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::Version::{self, V1_34, V1_38};
 use super::manifest::{CPU, container, deployment, script, workload};
-use super::{Place, Running, wait_for};
+use super::{Running, TestNamespace, wait_for};
 
 /// A pod that requests this much of the node's two CPUs.
 fn blocker(cpu: &str) -> Value {
@@ -25,7 +25,7 @@ fn wait_deferred(running: &mut Running) -> String {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn deferred_continues_when_capacity_is_freed(#[values(V1_38, V1_34)] version: Version) {
-    let place = Place::alone(version, "room");
+    let place = TestNamespace::open_exclusive(version, "room");
     place.start(&deployment("web", 1), 1);
     place.start(&blocker("1200m"), 1);
     let mut running = place.spawn_rollout("web", LARGE, &[]);
@@ -37,7 +37,7 @@ fn deferred_continues_when_capacity_is_freed(#[values(V1_38, V1_34)] version: Ve
     assert!(waiting["on"]["until"].is_string(), "{waiting}");
 
     place.kubectl(&["scale", "deployment/blocker", "--replicas=0"]);
-    let ran = running.end().expect(0);
+    let ran = running.wait().expect(0);
     assert_eq!(ran.result()["outcome"], "ValidatedWithoutPersistence");
     place.assert_all_at("web", "requests.cpu", "900m");
 }
@@ -45,13 +45,17 @@ fn deferred_continues_when_capacity_is_freed(#[values(V1_38, V1_34)] version: Ve
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version) {
-    let place = Place::alone(version, "deferred");
+    let place = TestNamespace::open_exclusive(version, "deferred");
     place.start(&deployment("web", 2), 2);
     place.start(&blocker("1100m"), 1);
     let ran = place.rollout("web", LARGE, &["--steps=100%", "--deferred-timeout=3s"]).expect(3);
-    assert!(ran.said("Deferred")[0].contains("Node didn't have enough resource: cpu"), "{:?}", ran.said("Deferred"));
+    assert!(
+        ran.pod_messages("Deferred")[0].contains("Node didn't have enough resource: cpu"),
+        "{:?}",
+        ran.pod_messages("Deferred")
+    );
     assert_eq!(ran.result()["cause"]["reason"], "DeferredTooLong");
-    assert_eq!(ran.said("Restored").len(), 2);
+    assert_eq!(ran.pod_messages("Restored").len(), 2);
     place.assert_all_at("web", "requests.cpu", CPU);
     place.rollout("web", LARGE, &[]).expect(7);
 }
@@ -59,7 +63,7 @@ fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_34)] version: Version) {
-    let place = Place::alone(version, "skip");
+    let place = TestNamespace::open_exclusive(version, "skip");
     place.start(&deployment("web", 2), 2);
     // Leaves capacity for exactly one of the two resizes.
     place.start(&blocker("650m"), 1);
@@ -76,7 +80,7 @@ fn deferred_for_too_long_can_be_left_out(#[values(V1_38, V1_34)] version: Versio
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] version: Version) {
-    let place = Place::alone(version, "back");
+    let place = TestNamespace::open_exclusive(version, "back");
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!("700m");
     place.start(&workload("Deployment", "web", 2, vec![app]), 2);
@@ -96,7 +100,7 @@ fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_memory_limit_below_usage_fails_with_the_kubelets_message(#[values(V1_38, V1_34)] version: Version) {
-    let place = Place::alone(version, "memory");
+    let place = TestNamespace::open_exclusive(version, "memory");
     let mut app = script("app", "dd if=/dev/zero of=/dev/shm/held bs=1M count=40 2>/dev/null; exec sleep 100000");
     app["resources"]["limits"] = json!({"memory": "96Mi"});
     place.start(&workload("Deployment", "web", 3, vec![app]), 3);
@@ -108,8 +112,8 @@ fn a_memory_limit_below_usage_fails_with_the_kubelets_message(#[values(V1_38, V1
             .then_some(())
     });
     let ran = place.rollout("web", "app=limits.memory=24Mi", &["--steps=2,100%"]).expect(3);
-    let said = ran.said("Failed").pop().unwrap_or_else(|| panic!("never Failed: {}", ran.stdout));
-    assert!(said.contains("below current usage"), "{said}");
+    let output = ran.pod_messages("Failed").pop().unwrap_or_else(|| panic!("never Failed: {}", ran.stdout));
+    assert!(output.contains("below current usage"), "{output}");
     let cause = ran.result()["cause"].clone();
     assert_eq!(cause["reason"], "ResizeFailed");
     assert!(cause["message"].as_str().unwrap().contains("below current usage"), "{cause}");

@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::json;
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_34, V1_38};
 use super::manifest::{script, workload};
 
@@ -21,7 +21,7 @@ fn with_a_replacement(#[values(V1_34)] version: Version) {
 }
 
 fn catches_the_cut(kind: &str, mode: &str, version: Version) {
-    let place = Place::open(version, "startup");
+    let place = TestNamespace::open(version, "startup");
     let mut app = script("app", "set -e; dd if=/dev/zero of=/dev/null bs=70M count=1; exec httpd -f");
     app["resources"]["limits"] = json!({"memory": "128Mi"});
     app["readinessProbe"] = json!({"tcpSocket": {"port": 80}, "periodSeconds": 2});

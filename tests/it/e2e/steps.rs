@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use kapr::core::pod::PodUid;
-use kapr::core::rollout::outcome::Ending;
+use kapr::core::rollout::outcome::RunOutcome;
 use kapr::core::selection::stable_order;
 use rstest::rstest;
 
-use super::Place;
+use super::TestNamespace;
 use super::Version::{self, V1_38};
 use super::manifest::{CPU, deployment};
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn eleven_pods_go_2_then_3_then_11(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "steps");
+    let place = TestNamespace::open(version, "steps");
     let pods = place.start(&deployment("web", 11), 11);
 
     let mut running = place.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=10%,25%,100%", "--pause=2s"]);
@@ -22,7 +22,7 @@ fn eleven_pods_go_2_then_3_then_11(#[values(V1_38)] version: Version) {
         running.wait_at_target(step);
         assert_eq!(place.count_at("web", "requests.cpu", "25m"), expected, "in the pause after step {step}");
     }
-    let ran = running.end().expect(0);
+    let ran = running.wait().expect(0);
 
     // Each step adds the next pods in StableHash order.
     let uid = place.get(&["deployment", "web"])["metadata"]["uid"].as_str().unwrap().to_owned();
@@ -32,7 +32,7 @@ fn eleven_pods_go_2_then_3_then_11(#[values(V1_38)] version: Version) {
         let name = |uid: &PodUid| pods.iter().find(|pod| pod.uid == *uid.0).unwrap().name.clone();
         uids.iter().map(name).collect::<BTreeSet<_>>()
     };
-    let taken = ran.taken().into_iter().map(BTreeSet::from_iter).collect::<Vec<_>>();
+    let taken = ran.selected_pods().into_iter().map(BTreeSet::from_iter).collect::<Vec<_>>();
     assert_eq!(taken, [names(&order[..2]), names(&order[2..3]), names(&order[3..])]);
 
     let result = ran.result();
@@ -48,7 +48,7 @@ fn eleven_pods_go_2_then_3_then_11(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "machines");
+    let place = TestNamespace::open(version, "machines");
     place.start(&deployment("web", 5), 5);
     let first = place.rollout("web", "app=requests.cpu=25m", &["--steps=25%"]).expect(0);
     assert_eq!(place.count_at("web", "requests.cpu", "25m"), 2);
@@ -60,15 +60,15 @@ fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version
 
     let args = ["rollout", "deploy", "web", "--set=app=requests.cpu=25m", "--steps=25%,100%", "--yes", "-o=json"];
     let second = place.spawn(&[&args[..], &["--pause=1s", "--min-ready=1s"]].concat());
-    let second = second.end().expect(0);
-    assert_eq!(second.taken()[0], first.taken()[0]);
+    let second = second.wait().expect(0);
+    assert_eq!(second.selected_pods()[0], first.selected_pods()[0]);
     place.assert_all_at("web", "requests.cpu", "25m");
 
     let record = place.record("deployment-web");
     assert_eq!(record.run.unwrap().started.run, 2);
-    let before = &record.folded.runs;
+    let before = &record.compacted.runs;
     assert_eq!(before.len(), 1);
-    assert!(matches!(before[0].ending, Ending::RolledBack { .. }), "{:?}", before[0].ending);
+    assert!(matches!(before[0].outcome, RunOutcome::RolledBack { .. }), "{:?}", before[0].outcome);
 
     let again = place.kapr(&["rollout", "deploy/web", "--set=app=requests.cpu=25m", "--yes"]).expect(0);
     assert!(again.stdout.contains("unchanged"), "{again:?}");
@@ -77,7 +77,7 @@ fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn plan_and_dry_run_change_nothing(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "plan");
+    let place = TestNamespace::open(version, "plan");
     place.start(&deployment("web", 3), 3);
     let set = "--set=app=requests.cpu=25m";
     place.kapr(&["plan", "deploy/web", set, "--exit-code"]).expect(10);

@@ -6,7 +6,7 @@ use rstest::rstest;
 
 use super::Version::{self, V1_38};
 use super::manifest::deployment;
-use super::{Place, Pod};
+use super::{Pod, TestNamespace};
 
 const SET: &str = "app=requests.cpu=25m";
 
@@ -20,7 +20,7 @@ fn resized_by(pod: &Pod) -> BTreeSet<String> {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_suspended_process_changes_nothing_after_a_takeover(#[values(V1_38)] version: Version) {
-    let place = Place::open(version, "still");
+    let place = TestNamespace::open(version, "still");
     place.start(&deployment("web", 6), 6);
     let mut first = place.spawn_rollout("web", SET, &["--steps=1,3,100%", "--pause=5s", "--field-manager=first"]);
     first.wait_at_target(0);
@@ -30,10 +30,10 @@ fn a_suspended_process_changes_nothing_after_a_takeover(#[values(V1_38)] version
     // The second process holds the lease but has patched nothing yet, and the first one's pause has expired.
     second.wait_event("taken over", |event| event["kind"] == "Started");
     first.signal("CONT");
-    let first = first.end().expect(6);
+    let first = first.wait().expect(6);
     assert_eq!(first.result()["outcome"], "LostLock");
     assert!(first.stderr.is_empty() || !first.stderr.contains("panicked"), "{}", first.stderr);
-    second.end().expect(0);
+    second.wait().expect(0);
 
     place.assert_all_at("web", "requests.cpu", "25m");
     let pods = place.pods("web");

@@ -1,7 +1,7 @@
 //! Classification of error and malformed responses.
 
 use jiff::Timestamp;
-use kapr::metrics::{Metrics as _, Problem};
+use kapr::metrics::{Metrics as _, MetricsErrorKind};
 use rstest::rstest;
 use wiremock::matchers::{method, path};
 use wiremock::{Mock, MockServer, ResponseTemplate};
@@ -10,11 +10,11 @@ use super::by_url;
 
 const EMPTY: &str = r#"{"status":"success","data":{"resultType":"matrix","result":[]}}"#;
 
-async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, Problem> {
+async fn answered(status: u16, content_type: &str, body: &str) -> Result<usize, MetricsErrorKind> {
     let server = MockServer::start().await;
     let template = ResponseTemplate::new(status).set_body_raw(body.to_owned(), content_type);
     Mock::given(path("/api/v1/query")).respond_with(template).mount(&server).await;
-    let answer = by_url(&server.uri(), |_| {}).ask("up[1m]", Timestamp::UNIX_EPOCH).await;
+    let answer = by_url(&server.uri(), |_| {}).instant_query("up[1m]", Timestamp::UNIX_EPOCH).await;
     answer.map(|answer| answer.series.len()).map_err(|error| error.problem)
 }
 
@@ -76,8 +76,8 @@ async fn error_responses_are_classified(
     #[case] body: &str,
     #[case] want: &str,
 ) {
-    let said = answered(status, kind, body).await.unwrap_err().to_string();
-    assert!(said.starts_with(want), "{said}");
+    let output = answered(status, kind, body).await.unwrap_err().to_string();
+    assert!(output.starts_with(want), "{output}");
 }
 
 #[tokio::test]
@@ -87,10 +87,10 @@ async fn an_empty_result_is_not_an_error() {
 
 #[tokio::test]
 async fn an_unreachable_server_is_named_once() {
-    let error = by_url("http://127.0.0.1:1/x", |_| {}).ask("up", Timestamp::UNIX_EPOCH).await.unwrap_err();
-    let said = error.to_string();
-    assert!(said.starts_with("http://127.0.0.1:1/x: cannot be reached: Connection refused"), "{said}");
-    assert!(!error.is_lasting());
+    let error = by_url("http://127.0.0.1:1/x", |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap_err();
+    let output = error.to_string();
+    assert!(output.starts_with("http://127.0.0.1:1/x: cannot be reached: Connection refused"), "{output}");
+    assert!(!error.is_permanent());
 }
 
 #[tokio::test]
@@ -100,7 +100,7 @@ async fn a_rejected_post_is_retried_once_as_get() {
     Mock::given(method("POST")).respond_with(refused).expect(1).mount(&server).await;
     let answer = ResponseTemplate::new(200).set_body_raw(EMPTY, "application/json");
     Mock::given(method("GET")).respond_with(answer).expect(1).mount(&server).await;
-    let answer = by_url(&server.uri(), |_| {}).ask("up", Timestamp::UNIX_EPOCH).await;
+    let answer = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await;
     assert_eq!(answer.map(|answer| answer.series.len()), Ok(0));
 }
 
@@ -110,6 +110,6 @@ async fn warnings_and_infos_come_with_the_answer() {
     let body = r#"{"status":"success","data":{"resultType":"vector","result":[]},"warnings":["store down"],"infos":["not a counter"]}"#;
     let answer = ResponseTemplate::new(200).set_body_raw(body, "application/json");
     Mock::given(method("POST")).respond_with(answer).mount(&server).await;
-    let answer = by_url(&server.uri(), |_| {}).ask("up", Timestamp::UNIX_EPOCH).await.unwrap();
+    let answer = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap();
     assert_eq!((answer.warnings, answer.infos), (vec!["store down".to_owned()], vec!["not a counter".to_owned()]));
 }

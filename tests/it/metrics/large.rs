@@ -10,17 +10,17 @@ use futures::future::BoxFuture;
 use futures::stream;
 use jiff::Timestamp;
 use kapr::core::analysis::evaluator::evaluators;
-use kapr::core::analysis::expected::{CpuLimit, Expected, ExpectedContainer, ExpectedPod, Group};
-use kapr::core::analysis::gate::Server;
-use kapr::core::analysis::look::{Answers, Look, Outcome};
-use kapr::core::analysis::looks::questions;
+use kapr::core::analysis::expected::{AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
+use kapr::core::analysis::gate::ServerTiming;
+use kapr::core::analysis::look::{EvaluatorResults, Measurement, MeasurementOutcome};
+use kapr::core::analysis::looks::build_queries;
 use kapr::core::analysis::policy::AnalysisPolicy;
-use kapr::core::analysis::selector::{Selector, Whose};
-use kapr::core::analysis::series::Answer;
+use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
+use kapr::core::analysis::series::QueryResult;
 use kapr::core::analysis::verdict::Verdict;
 use kapr::core::pod::PodUid;
 use kapr::core::workload::{WorkloadKind, WorkloadRef};
-use kapr::metrics::{Call, Metrics as _, Problem, Prometheus, Reply, Transport};
+use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, QueryRequest, QueryResponse, Transport};
 
 const PODS: usize = 5_000;
 const CONTAINERS: usize = 2;
@@ -46,14 +46,16 @@ impl Large {
 }
 
 impl Transport for Large {
-    fn send(&self, _call: Call) -> BoxFuture<'_, Result<Reply, Problem>> {
+    fn send(&self, _call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         let all = PODS * CONTAINERS * METRICS.len();
         let head = r#"{"status":"success","data":{"resultType":"matrix","result":["#.to_owned();
         let points = Arc::clone(&self.points);
         let series = (0..all).map(move |i| series(i, &points) + if i + 1 < all { "," } else { "" });
         let parts = std::iter::once(head).chain(series).chain(std::iter::once("]}}".to_owned()));
         let body = stream::iter(parts.map(|part| Ok(Bytes::from(part))));
-        Box::pin(async { Ok(Reply { status: 200, content_type: "application/json".to_owned(), body: Box::pin(body) }) })
+        Box::pin(async {
+            Ok(QueryResponse { status: 200, content_type: "application/json".to_owned(), body: Box::pin(body) })
+        })
     }
 }
 
@@ -85,8 +87,8 @@ fn five_thousand_pods_within_sixty_megabytes() {
     let name = "metrics::large::five_thousand_pods_within_sixty_megabytes";
     let mut alone = Command::new(std::env::current_exe().unwrap());
     let ran = alone.args([name, "--exact", "--nocapture"]).env(ALONE, "yes").output().unwrap();
-    let said = String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned();
-    assert!(ran.status.success() && said.contains("1 passed"), "{said}");
+    let output = String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned();
+    assert!(ran.status.success() && output.contains("1 passed"), "{output}");
 }
 
 async fn within_the_limits() {
@@ -95,7 +97,7 @@ async fn within_the_limits() {
     let prometheus = Prometheus::new("large".to_owned(), Box::new(large));
     assert!(text > 60 << 20, "the answer is too small to show anything: {text} bytes");
     let (before, start) = (memory("VmHWM:"), Instant::now());
-    let answer = prometheus.ask("…", Timestamp::UNIX_EPOCH).await.unwrap();
+    let answer = prometheus.instant_query("…", Timestamp::UNIX_EPOCH).await.unwrap();
     assert_eq!(answer.series.len(), PODS * CONTAINERS * METRICS.len());
     assert_eq!((answer.series[7].trace.samples, answer.series[7].trace.count()), (75, 74 * 150));
     eprintln!("{} MB of text in {:?}", text >> 20, start.elapsed());
@@ -113,29 +115,32 @@ fn container() -> ExpectedContainer {
 
 /// Uses the response as both current data and baseline. Both counters are equal, so every pod is and was fully
 /// throttled.
-fn judged_in_a_second(answer: &Answer) {
+fn judged_in_a_second(answer: &QueryResult) {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
     let pods = (0..PODS).map(|i| ExpectedPod {
         uid: PodUid::new(&format!("{i:08}-1111-2222-3333-444455556666")),
         name: format!("web-7d9f8c6b5-{i:05}").into(),
-        group: if i < PODS / 2 { Group::Canary } else { Group::Control },
+        group: if i < PODS / 2 { AnalysisGroup::Canary } else { AnalysisGroup::Control },
         gone: false,
         containers: BTreeMap::from([("c0".into(), container()), ("c1".into(), container())]),
     });
-    let expected = Expected { workload: workload.clone(), pods: pods.collect() };
+    let expected = ExpectedPods { workload: workload.clone(), pods: pods.collect() };
     let policy = AnalysisPolicy { evaluators: vec!["cpu-throttling".parse().unwrap()], ..AnalysisPolicy::default() };
     let evaluators = evaluators(&policy);
-    let selector =
-        Selector { whose: Whose::Workload(&workload), source: &policy.prometheus, lookback: policy.lookback };
+    let selector = SeriesSelector {
+        scope: SelectorScope::Workload(&workload),
+        source: &policy.prometheus,
+        lookback: policy.lookback,
+    };
     let end = Timestamp::from_second(1_796_000_000 + (POINTS - 1) * 15 + 1).unwrap();
-    let question = questions(&evaluators, &[0], &selector, end, None).remove(0);
+    let question = build_queries(&evaluators, &[0], &selector, end, None).remove(0);
     assert!(question.queries.iter().all(|query| query.len() < 200), "{:?}", question.queries);
-    let server = Server { interval: Duration::from_secs(15), skew: Duration::ZERO };
+    let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
     let start = Instant::now();
-    let answers = Answers { now: answer, past: Some((end, answer)) };
-    let look = Look::new(&policy, &*evaluators[0], &question, &expected, answers, &server);
+    let answers = EvaluatorResults { current: answer, baseline: Some((end, answer)) };
+    let look = Measurement::new(&policy, &*evaluators[0], &question, &expected, answers, &server);
     let took = start.elapsed();
-    assert_eq!(look.outcome, Outcome::Judged(Verdict::Pass), "{:?}", look.pods.first());
+    assert_eq!(look.outcome, MeasurementOutcome::Judged(Verdict::Pass), "{:?}", look.pods.first());
     assert_eq!((look.canary.pods, look.control.pods), (PODS / 2, PODS / 2));
     // One second in a release build. A debug build beside other tests can only catch quadratic behavior, which would
     // take many minutes.

@@ -9,7 +9,7 @@ mod ways;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use kapr::core::analysis::source::PrometheusSource;
-use kapr::metrics::{Call, HttpTransport, Problem, Prometheus, Reply, Transport};
+use kapr::metrics::{HttpTransport, MetricsErrorKind, Prometheus, QueryRequest, QueryResponse, Transport};
 use kapr::sandbox::Sandbox;
 
 /// A client for the server at `url`.
@@ -21,26 +21,26 @@ pub fn by_url(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Promethe
 }
 
 /// The sandbox's Prometheus without a socket, so that time can be paused.
-pub struct Inside(pub Sandbox);
+pub struct SandboxTransport(pub Sandbox);
 
-impl Inside {
+impl SandboxTransport {
     pub fn prometheus(sandbox: &Sandbox) -> Prometheus {
         Prometheus::new("sandbox".to_owned(), Box::new(Self(sandbox.clone())))
     }
 }
 
-impl Transport for Inside {
-    fn send(&self, call: Call) -> BoxFuture<'_, Result<Reply, Problem>> {
+impl Transport for SandboxTransport {
+    fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         Box::pin(async move {
             let request = http::Request::post(format!("/prometheus{}", call.path)).body(call.form.into());
             let response = self.0.handle(request.expect("a request")).await;
-            let response = response.map_err(|lost| Problem::Unreachable(lost.to_string()))?;
+            let response = response.map_err(|lost| MetricsErrorKind::Unreachable(lost.to_string()))?;
             let (head, body) = response.into_parts();
             let content_type = head.headers.get("content-type").and_then(|v| v.to_str().ok()).unwrap_or_default();
             let (status, content_type) = (head.status.as_u16(), content_type.to_owned());
             let Ok(body) = body.collect().await;
             let body = futures::stream::iter([Ok(body.to_bytes())]);
-            Ok(Reply { status, content_type, body: Box::pin(body) })
+            Ok(QueryResponse { status, content_type, body: Box::pin(body) })
         })
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use kapr::core::analysis::evaluator::evaluators;
 use kapr::core::analysis::policy::AnalysisPolicy;
-use kapr::core::analysis::selector::{Selector, Whose};
+use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::source::PrometheusSource;
 use kapr::core::workload::{WorkloadKind, WorkloadRef};
 use kapr::metrics::{Metrics as _, MetricsError};
@@ -16,9 +16,9 @@ use wiremock::{Mock, MockServer, Request, ResponseTemplate};
 use super::by_url;
 
 /// A server's rejection of a request; `None` if it accepts it.
-type Refuses = fn(&Asked) -> Option<(u16, &'static str)>;
+type Refuses = fn(&ReceivedQuery) -> Option<(u16, &'static str)>;
 
-struct Asked {
+struct ReceivedQuery {
     method: String,
     path: String,
     header: Box<dyn Fn(&str) -> String + Send>,
@@ -27,7 +27,7 @@ struct Asked {
     all: BTreeMap<String, String>,
 }
 
-impl Asked {
+impl ReceivedQuery {
     fn of(request: &Request) -> Self {
         let pairs = |text: &str| {
             let url = reqwest::Url::parse(&format!("http://x/?{text}")).unwrap();
@@ -48,7 +48,7 @@ impl Asked {
 }
 
 /// Requires exact metric names and rejects unknown parameters.
-fn google(asked: &Asked) -> Option<(u16, &'static str)> {
+fn google(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
     if asked.path != "/v1/projects/p-1/location/global/prometheus/api/v1/query" {
         return Some((404, "<html>"));
     }
@@ -59,46 +59,46 @@ fn google(asked: &Asked) -> Option<(u16, &'static str)> {
     exact(asked)
 }
 
-fn exact(asked: &Asked) -> Option<(u16, &'static str)> {
+fn exact(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
     let words = r#"{"status":"error","errorType":"bad_data","error":"the metric name can only be matched with ="}"#;
     asked.metric().is_empty().then_some((400, words))
 }
 
-fn azure(asked: &Asked) -> Option<(u16, &'static str)> {
+fn azure(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
     if (asked.header)("authorization") == "Bearer entra" { exact(asked) } else { Some((401, "no token")) }
 }
 
-fn grafana(asked: &Asked) -> Option<(u16, &'static str)> {
+fn grafana(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
     // 881234:glc
     let words = r#"{"status":"error","error":"authentication error: invalid token"}"#;
     ((asked.header)("authorization") != "Basic ODgxMjM0OmdsYw==").then_some((401, words))
 }
 
-fn mimir(asked: &Asked) -> Option<(u16, &'static str)> {
+fn mimir(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
     ((asked.header)("x-scope-orgid") != "team-a").then_some((401, "no org id"))
 }
 
 /// `OpenShift`'s tenancy port: requires the namespace in the URL and rejects POST.
-fn tenancy(asked: &Asked) -> Option<(u16, &'static str)> {
+fn tenancy(asked: &ReceivedQuery) -> Option<(u16, &'static str)> {
     if asked.url.get("namespace").map(String::as_str) != Some("shop") {
         return Some((400, "Bad Request. The \"namespace\" query parameter must be provided.\n"));
     }
     (asked.method != "GET").then_some((403, "Forbidden"))
 }
 
-const fn anybody(_: &Asked) -> Option<(u16, &'static str)> {
+const fn accept_all(_: &ReceivedQuery) -> Option<(u16, &'static str)> {
     None
 }
 
 /// `VictoriaMetrics` with a storage node down. Only `time()` gets a complete result.
 pub async fn victoria() -> MockServer {
-    server(anybody, r#""isPartial":true,"#).await
+    server(accept_all, r#""isPartial":true,"#).await
 }
 
 async fn server(refuses: Refuses, before_data: &'static str) -> MockServer {
     let server = MockServer::start().await;
     let answer = move |request: &Request| {
-        let asked = Asked::of(request);
+        let asked = ReceivedQuery::of(request);
         if let Some((status, words)) = refuses(&asked) {
             let kind = if words.starts_with('{') { "application/json" } else { "text/plain" };
             return ResponseTemplate::new(status).set_body_raw(words, kind);
@@ -124,10 +124,13 @@ async fn server(refuses: Refuses, before_data: &'static str) -> MockServer {
 async fn ask(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Result<Vec<String>, MetricsError> {
     let policy = AnalysisPolicy { evaluators: vec!["cpu-throttling".parse().unwrap()], ..AnalysisPolicy::default() };
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-    let selector =
-        Selector { whose: Whose::Workload(&workload), source: &policy.prometheus, lookback: policy.lookback };
-    let prometheus = by_url(url, change).about("shop", &policy.prometheus.label_names);
-    let answer = prometheus.ask_all(&evaluators(&policy)[0].queries(&selector), Timestamp::UNIX_EPOCH).await?;
+    let selector = SeriesSelector {
+        scope: SelectorScope::Workload(&workload),
+        source: &policy.prometheus,
+        lookback: policy.lookback,
+    };
+    let prometheus = by_url(url, change).for_namespace("shop", &policy.prometheus.label_names);
+    let answer = prometheus.query_all(&evaluators(&policy)[0].queries(&selector), Timestamp::UNIX_EPOCH).await?;
     Ok(answer.series.iter().map(|series| series.labels.metric.to_string()).collect())
 }
 
@@ -138,7 +141,7 @@ async fn ask(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Result<Ve
 #[case::mimir(mimir, "/prometheus")]
 #[case::openshift_tenancy(tenancy, "")]
 #[case::openshift_tenancy_named_in_the_address(tenancy, "?namespace=shop")]
-#[case::thanos(anybody, "?partial_response=false")]
+#[case::thanos(accept_all, "?partial_response=false")]
 #[tokio::test]
 async fn each_server_accepts_the_queries(#[case] refuses: Refuses, #[case] path: &str) {
     let server = server(refuses, "").await;
@@ -170,13 +173,13 @@ async fn each_server_accepts_the_queries(#[case] refuses: Refuses, #[case] path:
     "/v1/projects/p-1/location/global/prometheus?dedup=true",
     "refused the request (400): Unknown name: Cannot bind query parameter."
 )]
-#[case::victoria(anybody, "", "returned a partial result (isPartial): a storage node is unavailable")]
+#[case::victoria(accept_all, "", "returned a partial result (isPartial): a storage node is unavailable")]
 #[tokio::test]
 async fn a_rejection_includes_the_server_message(#[case] refuses: Refuses, #[case] path: &str, #[case] want: &str) {
     let server = server(refuses, r#""isPartial":true,"#).await;
     let error = ask(&format!("{}{path}", server.uri()), |_| {}).await.unwrap_err();
     assert_eq!(error.problem.to_string(), want);
-    assert_eq!(error.is_lasting(), !want.contains("isPartial"));
+    assert_eq!(error.is_permanent(), !want.contains("isPartial"));
 }
 
 /// URL credentials, a query token and a header are each sent, and redacted when the server echoes them.
@@ -190,6 +193,9 @@ async fn secrets_are_sent_and_not_repeated() {
     let server = server(repeats, "").await;
     let url = server.uri().replace("http://", "http://ana:hunter2@") + "?token=hunter2b";
     let error = ask(&url, |source| source.headers = BTreeMap::from([("X-Api-Key".to_owned(), "hunter2c".to_owned())]));
-    let said = error.await.unwrap_err().to_string();
-    assert!(said.contains("refused the request (403): no right for REDACTED, ") && !said.contains("hunter2"), "{said}");
+    let output = error.await.unwrap_err().to_string();
+    assert!(
+        output.contains("refused the request (403): no right for REDACTED, ") && !output.contains("hunter2"),
+        "{output}"
+    );
 }

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use kapr::cluster::connect::Connection;
 use kapr::core::analysis::source::PrometheusSource;
-use kapr::metrics::{Metrics as _, Problem, connect, discover};
-use kapr::sandbox::{Answers, Sandbox, SandboxConfig};
+use kapr::metrics::{Metrics as _, MetricsErrorKind, connect, discover};
+use kapr::sandbox::{PrometheusMode, Sandbox, SandboxConfig};
 use serde_json::json;
 use wiremock::matchers::{body_string_contains, header, path};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-use super::{Inside, by_url};
-use crate::tls::{Authority, Front};
+use super::{SandboxTransport, by_url};
+use crate::tls::{Authority, TlsTerminator};
 
 const SCALAR: &str =
     r#"{"status":"success","data":{"resultType":"scalar","result":[1796006790.781,"1796006790.781"]}}"#;
@@ -45,7 +45,7 @@ async fn a_url_with_a_prefix_a_token_and_a_tenant() {
     }
     std::fs::remove_file(&file).unwrap();
     let error = prometheus.time().await.unwrap_err();
-    assert!(error.is_lasting() && matches!(error.problem, Problem::Settings(_)), "{error}");
+    assert!(error.is_permanent() && matches!(error.problem, MetricsErrorKind::Settings(_)), "{error}");
 }
 
 /// As for the API server, the CA file may hold the CA or the server's own certificate.
@@ -54,7 +54,7 @@ async fn the_ca_file_verifies_the_server() {
     let server = MockServer::start().await;
     let answer = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
     Mock::given(path("/api/v1/query")).respond_with(answer).expect(2).mount(&server).await;
-    let front = Front::before(*server.address()).await;
+    let front = TlsTerminator::start(*server.address()).await;
     let folder = tempfile::tempdir().unwrap();
     let believes = |name: &str, pem: String| {
         let file = folder.path().join(name).to_string_lossy().into_owned();
@@ -64,7 +64,7 @@ async fn the_ca_file_verifies_the_server() {
     believes("authority", front.authority.pem()).time().await.unwrap();
     believes("server", front.certificate.clone()).time().await.unwrap();
     let error = believes("other", Authority::new("other").pem()).time().await.unwrap_err();
-    assert!(matches!(error.problem, Problem::Unreachable(_)), "{error}");
+    assert!(matches!(error.problem, MetricsErrorKind::Unreachable(_)), "{error}");
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn basic_authentication_and_the_evaluation_time_are_sent() {
         source.basic_password_file = Some(file.to_string_lossy().into_owned());
     });
     let at = Timestamp::from_millisecond(1_796_006_790_005).unwrap();
-    assert_eq!(prometheus.ask("up", at).await.unwrap().series.len(), 1);
+    assert_eq!(prometheus.instant_query("up", at).await.unwrap().series.len(), 1);
 }
 
 async fn sandbox() -> (Sandbox, Connection) {
@@ -114,11 +114,11 @@ async fn through_the_api_server() {
         ("POST", "/api/v1/namespaces/default/services/prom:http-web/proxy/api/v1/query")
     );
 
-    sandbox.prometheus(|prometheus| prometheus.answers = Answers::Stopped);
+    sandbox.prometheus(|prometheus| prometheus.mode = PrometheusMode::Stopped);
     let error = prometheus.time().await.unwrap_err();
     let want = "service default/prom:http-web through the API server: temporarily unavailable (503): error trying to reach service";
     assert!(error.to_string().starts_with(want), "{error}");
-    assert!(!error.is_lasting());
+    assert!(!error.is_permanent());
 
     let other = connect(&service("default/web:http-web"), &connection, "default").unwrap();
     assert!(other.time().await.unwrap_err().to_string().contains("no endpoints available"));
@@ -138,14 +138,14 @@ async fn discovery_lists_what_looks_like_a_prometheus() {
 #[tokio::test(start_paused = true)]
 async fn the_sandbox_fails_in_the_ways_of_a_real_one() {
     let (sandbox, _) = sandbox().await;
-    let prometheus = Inside::prometheus(&sandbox);
-    let fails = async |answers: Answers| {
-        sandbox.prometheus(|prometheus| prometheus.answers = answers);
+    let prometheus = SandboxTransport::prometheus(&sandbox);
+    let fails = async |answers: PrometheusMode| {
+        sandbox.prometheus(|prometheus| prometheus.mode = answers);
         prometheus.time().await.unwrap_err().problem
     };
-    assert!(matches!(fails(Answers::Stopped).await, Problem::Unreachable(_)));
-    assert!(matches!(fails(Answers::LoginPage).await, Problem::NotPrometheus(_)));
-    assert!(matches!(fails(Answers::Redirect).await, Problem::NotPrometheus(_)));
-    assert!(matches!(fails(Answers::TimedOut).await, Problem::Busy { status: 503, .. }));
-    assert!(matches!(fails(Answers::Truncated).await, Problem::Truncated(_)));
+    assert!(matches!(fails(PrometheusMode::Stopped).await, MetricsErrorKind::Unreachable(_)));
+    assert!(matches!(fails(PrometheusMode::LoginPage).await, MetricsErrorKind::NotPrometheus(_)));
+    assert!(matches!(fails(PrometheusMode::Redirect).await, MetricsErrorKind::NotPrometheus(_)));
+    assert!(matches!(fails(PrometheusMode::TimedOut).await, MetricsErrorKind::Unavailable { status: 503, .. }));
+    assert!(matches!(fails(PrometheusMode::Truncated).await, MetricsErrorKind::Truncated(_)));
 }

@@ -11,15 +11,15 @@ use kapr::core::adopt::request::AdoptRequest;
 use kapr::core::persist::Persist;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::{Conclusion, Ending, RunResult};
-use kapr::sandbox::{Fault, Phase, SandboxConfig, Seen};
+use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use super::crashes::{End, every_point};
-use super::stage::{NAMESPACE, Stage, WEB, Wish, policy, recommendation, web};
+use super::crashes::{ExpectedEnd, crash_at_every_write};
+use super::stage::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation, web};
 
-const PERSISTED: Conclusion = Conclusion::Ended(Ending::Persisted);
+const PERSISTED: Conclusion = Conclusion::Ended(RunOutcome::Persisted);
 const MERGE: &str = "application/merge-patch+json";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 
@@ -27,15 +27,15 @@ fn adopts() -> Policy {
     Policy { persist: Persist::Adopt, steps: "100%".parse().unwrap(), ..policy() }
 }
 
-fn rollout() -> Wish<'static> {
-    Wish::Rollout("app=requests.cpu=150m", adopts())
+fn rollout() -> TestCommand<'static> {
+    TestCommand::Rollout("app=requests.cpu=150m", adopts())
 }
 
-async fn adopted(stage: &Stage) -> RunResult {
-    stage.actor("ann").act(rollout()).await.unwrap()
+async fn adopted(stage: &RunHarness) -> RunResult {
+    stage.process("ann").execute(rollout()).await.unwrap()
 }
 
-fn deployment(stage: &Stage) -> Value {
+fn deployment(stage: &RunHarness) -> Value {
     stage.sandbox.view().get("deployments", NAMESPACE, "web").unwrap().clone()
 }
 
@@ -43,7 +43,7 @@ fn cpu_of(template: &Value) -> &str {
     template["spec"]["containers"][0]["resources"]["requests"]["cpu"].as_str().unwrap()
 }
 
-fn uids(stage: &Stage) -> BTreeSet<String> {
+fn uids(stage: &RunHarness) -> BTreeSet<String> {
     let view = stage.sandbox.view();
     let pods = view.list("pods", NAMESPACE);
     pods.iter().map(|pod| pod["metadata"]["uid"].as_str().unwrap().to_owned()).collect()
@@ -51,7 +51,7 @@ fn uids(stage: &Stage) -> BTreeSet<String> {
 
 /// The Deployment is not paused, it and its only ReplicaSet have this value, and no pod was replaced.
 #[track_caller]
-fn assert_settled(stage: &Stage, cpu: &str, pods: &BTreeSet<String>) {
+fn assert_settled(stage: &RunHarness, cpu: &str, pods: &BTreeSet<String>) {
     let (web, view) = (deployment(stage), stage.sandbox.view());
     let sets = view.list("replicasets", NAMESPACE);
     assert_ne!(web["spec"]["paused"], true, "it is held");
@@ -61,16 +61,16 @@ fn assert_settled(stage: &Stage, cpu: &str, pods: &BTreeSet<String>) {
     assert!(stage.all_have(cpu), "{:?}", stage.cpus());
 }
 
-async fn patch(stage: &Stage, path: &str, body: Value) {
+async fn patch(stage: &RunHarness, path: &str, body: Value) {
     stage.sandbox.request("PATCH", path, MERGE, Bytes::from(body.to_string())).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn adoption_and_rollback_keep_the_pods() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let before = uids(&stage);
     let result = adopted(&stage).await;
-    assert_eq!((&result.conclusion, result.exit_code, result.born_with.len()), (&PERSISTED, 0, 0));
+    assert_eq!((&result.conclusion, result.exit_code, result.new_pod_values.len()), (&PERSISTED, 0, 0));
     tokio::time::sleep(Duration::from_mins(1)).await;
     assert_settled(&stage, "150m", &before);
 
@@ -78,8 +78,8 @@ async fn adoption_and_rollback_keep_the_pods() {
     patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
     stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
     let twelve = uids(&stage);
-    let result = stage.actor("bob").act(Wish::RollBack).await.unwrap();
-    assert!(matches!(result.conclusion, Conclusion::Ended(Ending::RolledBack { .. })), "{result:?}");
+    let result = stage.process("bob").execute(TestCommand::RollBack).await.unwrap();
+    assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{result:?}");
     tokio::time::sleep(Duration::from_mins(1)).await;
     assert_settled(&stage, "100m", &twelve);
 }
@@ -87,64 +87,64 @@ async fn adoption_and_rollback_keep_the_pods() {
 /// The restored values include other keys that an earlier run validated.
 #[tokio::test(start_paused = true)]
 async fn a_rollback_keeps_earlier_values_validated() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let plain = || Policy { steps: "100%".parse().unwrap(), ..policy() };
     for values in ["app=requests.cpu=150m,limits.memory=256Mi", "app=requests.cpu=200m"] {
-        stage.actor("ann").act(Wish::Rollout(values, plain())).await.unwrap();
+        stage.process("ann").execute(TestCommand::Rollout(values, plain())).await.unwrap();
     }
-    stage.actor("ann").act(Wish::RollBack).await.unwrap();
-    let proven = fit::proven(&stage.record().await, &web()).unwrap();
+    stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    let proven = fit::adoptable_values(&stage.record().await, &web()).unwrap();
     assert_eq!(proven.target, *recommendation("app=requests.cpu=150m,limits.memory=256Mi").containers());
 }
 
 #[tokio::test(start_paused = true)]
 async fn killed_at_every_write() {
-    let end = End { conclusion: |end| *end == PERSISTED, cpu: "150m", before: "100m" };
-    let prepare = async || Stage::eleven().await;
-    let points = every_point(prepare, rollout, rollout, end).await;
+    let end = ExpectedEnd { conclusion: |end| *end == PERSISTED, cpu: "150m", before: "100m" };
+    let prepare = async || RunHarness::with_eleven_pods().await;
+    let points = crash_at_every_write(prepare, rollout, rollout, end).await;
     println!("{points} crash points of a run that is adopted");
     assert!(points > 25, "only {points} points");
 }
 
 #[tokio::test(start_paused = true)]
 async fn killed_at_every_write_of_the_rollback() {
-    let rolled_back = |end: &Conclusion| matches!(end, Conclusion::Ended(Ending::RolledBack { .. }));
-    let end = End { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let rolled_back = |end: &Conclusion| matches!(end, Conclusion::Ended(RunOutcome::RolledBack { .. }));
+    let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
     let prepare = async || {
-        let stage = Stage::eleven().await;
+        let stage = RunHarness::with_eleven_pods().await;
         adopted(&stage).await;
         stage
     };
-    let points = every_point(prepare, || Wish::RollBack, || Wish::RollBack, end).await;
+    let points = crash_at_every_write(prepare, || TestCommand::RollBack, || TestCommand::RollBack, end).await;
     assert!(points > 15, "only {points} points");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_hold_is_released_despite_failed_requests() {
-    let stage = Stage::eleven().await;
-    stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    let ann = stage.actor("ann");
+    let stage = RunHarness::with_eleven_pods().await;
+    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let ann = stage.process("ann");
     let request = AdoptRequest { until: Some(stage.clock_now() + Duration::from_mins(10)), ..AdoptRequest::default() };
     let cancel = async {
-        assert!(ann.door.is_shut().await);
+        assert!(ann.deploy_gate.ready().await);
         let patches = AtomicU32::new(0);
-        stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+        stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
             let is_patch = phase == Phase::Before && seen.is_write() && seen.path == DEPLOYMENT;
             if is_patch && patches.fetch_add(1, Ordering::Relaxed) < 3 { Fault::Drop } else { Fault::None }
         })));
-        ann.door.let_go();
+        ann.deploy_gate.cancel();
     };
-    let (result, ()) = tokio::join!(ann.act(Wish::Adopt(request)), cancel);
+    let (result, ()) = tokio::join!(ann.execute(TestCommand::Adopt(request)), cancel);
     assert_ne!(deployment(&stage)["spec"]["paused"], true, "{result:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_ends_if_its_reads_keep_failing() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let (before, held) = (uids(&stage), when_held(&stage));
     let fail = async {
         held.notified().await;
-        stage.sandbox.intercept(Some(Arc::new(|_, seen: &Seen| {
+        stage.sandbox.intercept(Some(Arc::new(|_, seen: &LoggedRequest| {
             let is_list = seen.path.ends_with("/replicasets") && !seen.user_agent.starts_with("sandbox/");
             if is_list { Fault::Drop } else { Fault::None }
         })));
@@ -153,19 +153,19 @@ async fn an_adoption_ends_if_its_reads_keep_failing() {
     assert_ne!(result.expect("the command ends").exit_code, 0);
 
     stage.sandbox.intercept(None);
-    stage.actor("bob").act(Wish::Resume).await.unwrap();
+    stage.process("bob").execute(TestCommand::Resume).await.unwrap();
     assert_ne!(deployment(&stage)["spec"]["paused"], true);
     assert_eq!(uids(&stage), before);
 }
 
 /// Notifies when the first patch has paused the Deployment.
-fn when_held(stage: &Stage) -> Arc<Notify> {
+fn when_held(stage: &RunHarness) -> Arc<Notify> {
     let held = Arc::new(Notify::new());
-    let told = Arc::clone(&held);
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+    let reported = Arc::clone(&held);
+    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
         let is_it = matches!(phase, Phase::After(_)) && seen.method == "PATCH" && seen.path == DEPLOYMENT;
         if is_it && !seen.query.contains("dryRun") {
-            told.notify_one();
+            reported.notify_one();
         }
         Fault::None
     })));
@@ -174,13 +174,13 @@ fn when_held(stage: &Stage) -> Arc<Notify> {
 
 #[tokio::test(start_paused = true)]
 async fn an_autoscaler_scales_in_the_middle() {
-    let stage = Stage::eleven().await;
-    let (held, ann) = (when_held(&stage), stage.actor("ann"));
+    let stage = RunHarness::with_eleven_pods().await;
+    let (held, ann) = (when_held(&stage), stage.process("ann"));
     let scale = async {
         held.notified().await;
         patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 14}})).await;
     };
-    let (result, ()) = tokio::join!(ann.act(rollout()), scale);
+    let (result, ()) = tokio::join!(ann.execute(rollout()), scale);
     let result = result.unwrap();
     assert_eq!((&result.conclusion, result.exit_code), (&PERSISTED, 0));
     stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 14).await.unwrap();
@@ -190,14 +190,14 @@ async fn an_autoscaler_scales_in_the_middle() {
 #[tokio::test(start_paused = true)]
 async fn an_interrupt_leaves_the_workload_released() {
     for milliseconds in (0..1500).step_by(150) {
-        let stage = Stage::eleven().await;
-        let (before, held, ann) = (uids(&stage), when_held(&stage), stage.actor("ann"));
+        let stage = RunHarness::with_eleven_pods().await;
+        let (before, held, ann) = (uids(&stage), when_held(&stage), stage.process("ann"));
         let interrupt = async {
             held.notified().await;
             tokio::time::sleep(Duration::from_millis(milliseconds)).await;
             let _ = ann.commands.send(Command::Interrupt { signal: 2 });
         };
-        let (result, ()) = tokio::join!(ann.act(rollout()), interrupt);
+        let (result, ()) = tokio::join!(ann.execute(rollout()), interrupt);
         assert_eq!(result.unwrap().conclusion, PERSISTED);
         tokio::time::sleep(Duration::from_mins(1)).await;
         assert_settled(&stage, "150m", &before);
@@ -207,12 +207,12 @@ async fn an_interrupt_leaves_the_workload_released() {
 /// The pods are rolled back, and the result names the command that fixes the template.
 #[tokio::test(start_paused = true)]
 async fn a_rollback_reports_a_template_that_it_cannot_restore() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let before = uids(&stage);
     adopted(&stage).await;
     patch(&stage, DEPLOYMENT, json!({"spec": {"paused": true}})).await;
-    let result = stage.actor("bob").act(Wish::RollBack).await.unwrap();
-    assert!(matches!(result.conclusion, Conclusion::Ended(Ending::RolledBack { .. })), "{result:?}");
+    let result = stage.process("bob").execute(TestCommand::RollBack).await.unwrap();
+    assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{result:?}");
     assert_eq!((result.exit_code, uids(&stage)), (8, before), "{result:?}");
     assert!(stage.all_have("100m"), "{:?}", stage.cpus());
     assert_eq!(deployment(&stage)["spec"]["paused"], true, "paused by the user");
@@ -222,21 +222,21 @@ async fn a_rollback_reports_a_template_that_it_cannot_restore() {
 
 #[tokio::test(start_paused = true)]
 async fn differences_from_a_normal_rollout_are_announced() {
-    let stage = Stage::eleven().await;
-    let ann = stage.actor("ann");
-    ann.act(rollout()).await.unwrap();
-    let told = Value::from(ann.told()).to_string();
-    assert!(told.contains("`rollout undo`") && told.contains("--force-conflicts"), "{told}");
+    let stage = RunHarness::with_eleven_pods().await;
+    let ann = stage.process("ann");
+    ann.execute(rollout()).await.unwrap();
+    let reported = Value::from(ann.events_json()).to_string();
+    assert!(reported.contains("`rollout undo`") && reported.contains("--force-conflicts"), "{reported}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_pod_keeps_a_request_that_was_defaulted() {
     let manifest =
         WEB.replace("requests: {cpu: 100m, memory: 64Mi}, limits: {", "requests: {memory: 64Mi}, limits: {cpu: 100m, ");
-    let stage = Stage::with(SandboxConfig::default(), &manifest, 11).await;
-    let ann = stage.actor("ann");
-    let result = ann.act(Wish::Rollout("app=limits.cpu=200m", adopts())).await.unwrap();
-    assert!(Value::from(ann.told()).to_string().contains("new resource fields"));
+    let stage = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
+    let ann = stage.process("ann");
+    let result = ann.execute(TestCommand::Rollout("app=limits.cpu=200m", adopts())).await.unwrap();
+    assert!(Value::from(ann.events_json()).to_string().contains("new resource fields"));
     assert_eq!(result.conclusion, PERSISTED);
     patch(&stage, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
     stage.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 12).await.unwrap();
@@ -246,10 +246,10 @@ async fn a_new_pod_keeps_a_request_that_was_defaulted() {
 /// Another controller keeps reverting the `ReplicaSet`, so that neither the adoption nor its undo can finish.
 #[tokio::test(start_paused = true)]
 async fn reverted_writes_end_with_the_workload_released() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let written = Arc::new(Notify::new());
     let notify = Arc::clone(&written);
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
         let is_ours = seen.is_write() && seen.path.contains("/replicasets/") && seen.query.contains("fieldManager");
         if !is_ours || !matches!(phase, Phase::After(_)) {
             return Fault::None;
@@ -274,7 +274,7 @@ async fn reverted_writes_end_with_the_workload_released() {
         result = tokio::time::timeout(Duration::from_mins(5), adopted(&stage)) => result.expect("the adoption ends"),
         () = revert => unreachable!("it reverts forever"),
     };
-    assert_eq!((result.conclusion, result.exit_code), (Conclusion::Ended(Ending::ValidatedWithoutPersistence), 8));
+    assert_eq!((result.conclusion, result.exit_code), (Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 8));
     let web = deployment(&stage);
     assert_eq!((&web["spec"]["paused"], cpu_of(&web["spec"]["template"])), (&Value::Null, "100m"));
 }

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kapr::core::analysis::look::Look;
+use kapr::core::analysis::look::Measurement;
 use kapr::core::analysis::policy::{AnalysisPolicy, OnInconclusive};
 use kapr::core::analysis::verdict::Verdict;
 use kapr::core::journal::Run;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::cause::Cause;
-use kapr::core::rollout::outcome::{Conclusion, Ending, RunResult, Stop};
-use kapr::sandbox::{Answers, SandboxConfig};
+use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::sandbox::{PrometheusMode, SandboxConfig};
 use rstest::rstest;
 use serde_json::Value;
 
-use super::stage::{Actor, Stage, WEB, Wish, policy};
+use super::stage::{RunHarness, TestCommand, TestProcess, WEB, policy};
 
 const LOOKBACK: Duration = Duration::from_mins(2);
 
@@ -31,46 +31,46 @@ fn judged() -> Policy {
 }
 
 /// 11 pods with this CPU demand and a limit of 400m or none, with enough scrape history.
-async fn stage(demand: &str, limited: bool) -> Stage {
+async fn stage(demand: &str, limited: bool) -> RunHarness {
     let limits = if limited { "limits: {cpu: 400m, " } else { "limits: {" };
     let labels = "metadata: {labels: {app: web}}";
     let annotated =
         format!("metadata: {{labels: {{app: web}}, annotations: {{sandbox.kapr.dev/cpu-demand: {demand}}}}}");
     let manifest = WEB.replace("limits: {", limits).replace(labels, &annotated);
-    let stage = Stage::with(SandboxConfig::default(), &manifest, 11).await;
+    let stage = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
     tokio::time::sleep(LOOKBACK * 2).await;
     stage
 }
 
-async fn rollout(stage: &Stage, values: &'static str, policy: Policy) -> (Actor, RunResult) {
-    let actor = stage.actor("ann");
-    let result = actor.act(Wish::Rollout(values, policy)).await.unwrap();
+async fn rollout(stage: &RunHarness, values: &'static str, policy: Policy) -> (TestProcess, RunResult) {
+    let actor = stage.process("ann");
+    let result = actor.execute(TestCommand::Rollout(values, policy)).await.unwrap();
     (actor, result)
 }
 
-async fn resume(stage: &Stage) -> RunResult {
-    stage.actor("bob").act(Wish::Resume).await.unwrap()
+async fn resume(stage: &RunHarness) -> RunResult {
+    stage.process("bob").execute(TestCommand::Resume).await.unwrap()
 }
 
-async fn last_run(stage: &Stage) -> Run {
+async fn last_run(stage: &RunHarness) -> Run {
     stage.record().await.run.unwrap()
 }
 
-fn looks(run: &Run, step: usize) -> &[Look] {
-    &run.steps.iter().find(|record| record.step == step).unwrap().looks
+fn looks(run: &Run, step: usize) -> &[Measurement] {
+    &run.steps.iter().find(|record| record.step == step).unwrap().measurements
 }
 
-fn events_of_kind(actor: &Actor, kind: &str) -> Vec<Value> {
-    actor.told().into_iter().filter(|event| event["kind"] == kind).collect()
+fn events_of_kind(actor: &TestProcess, kind: &str) -> Vec<Value> {
+    actor.events_json().into_iter().filter(|event| event["kind"] == kind).collect()
 }
 
-const VALIDATED: Conclusion = Conclusion::Ended(Ending::ValidatedWithoutPersistence);
+const VALIDATED: Conclusion = Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
 
 #[tokio::test(start_paused = true)]
 async fn a_lower_limit_that_throttles_fails_twice_is_rolled_back_and_denied() {
     let stage = stage("200m", true).await;
     let (_, result) = rollout(&stage, THROTTLED, judged()).await;
-    let Conclusion::Ended(Ending::RolledBack { cause: Cause::Analysis { evaluator, message, query, seen } }) =
+    let Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Analysis { evaluator, message, query, seen } }) =
         &result.conclusion
     else {
         panic!("{:?}", result.conclusion);
@@ -84,13 +84,16 @@ async fn a_lower_limit_that_throttles_fails_twice_is_rolled_back_and_denied() {
     assert_eq!(seen.len(), 2);
     assert!(seen[1].duration_since(seen[0]).unsigned_abs() >= LOOKBACK, "{seen:?}");
     let run = last_run(&stage).await;
-    let verdicts = looks(&run, 0).iter().map(Look::verdict).collect::<Vec<_>>();
+    let verdicts = looks(&run, 0).iter().map(Measurement::verdict).collect::<Vec<_>>();
     assert_eq!(verdicts, [Some(&Verdict::Fail), Some(&Verdict::Fail)]);
     // A demand of 200m at a limit of 120m is throttled in 40 % of periods; the control group is not throttled.
-    let look = &looks(&run, 0)[0];
-    assert_eq!((look.canary.mean, look.control.mean), (Some("0.4".parse().unwrap()), Some("0".parse().unwrap())));
-    assert_eq!((look.canary.pods, look.control.pods), (2, 9));
-    let denied = &stage.record().await.folded.denied;
+    let measurement = &looks(&run, 0)[0];
+    assert_eq!(
+        (measurement.canary.mean, measurement.control.mean),
+        (Some("0.4".parse().unwrap()), Some("0".parse().unwrap()))
+    );
+    assert_eq!((measurement.canary.pods, measurement.control.pods), (2, 9));
+    let denied = &stage.record().await.compacted.denied;
     assert!(matches!(denied.values().next().unwrap().cause, Cause::Analysis { .. }));
 }
 
@@ -104,7 +107,7 @@ async fn a_harmless_change_passes(#[case] demand: &str, #[case] limited: bool, #
     assert_eq!(result.conclusion, VALIDATED);
     let run = last_run(&stage).await;
     for step in 0..3 {
-        let verdicts = looks(&run, step).iter().map(Look::verdict).collect::<Vec<_>>();
+        let verdicts = looks(&run, step).iter().map(Measurement::verdict).collect::<Vec<_>>();
         assert_eq!(verdicts, [Some(&Verdict::Pass)], "step {step}");
     }
 }
@@ -127,10 +130,14 @@ async fn a_data_gap_holds_the_run_until_it_is_resumed() {
     let stage = stage("200m", true).await;
     stage.sandbox.prometheus(|p| p.scraped_until = Some(stage.clock_now()));
     let (_, result) = rollout(&stage, ROOMY, judged()).await;
-    assert!(matches!(result.conclusion, Conclusion::Stopped(Stop::Inconclusive { .. })), "{:?}", result.conclusion);
+    assert!(
+        matches!(result.conclusion, Conclusion::Stopped(StopReason::Inconclusive { .. })),
+        "{:?}",
+        result.conclusion
+    );
     assert_eq!(result.exit_code, 11);
     assert!(stage.lease_is_free());
-    assert!(stage.record().await.folded.denied.is_empty());
+    assert!(stage.record().await.compacted.denied.is_empty());
     stage.sandbox.prometheus(|p| p.scraped_until = None);
     assert_eq!(resume(&stage).await.conclusion, VALIDATED);
 }
@@ -138,14 +145,14 @@ async fn a_data_gap_holds_the_run_until_it_is_resumed() {
 #[tokio::test(start_paused = true)]
 async fn a_prometheus_that_is_down_is_an_error_then_a_hold_and_no_verdict() {
     let stage = stage("200m", true).await;
-    stage.sandbox.prometheus(|p| p.answers = Answers::Stopped);
+    stage.sandbox.prometheus(|p| p.mode = PrometheusMode::Stopped);
     let (_, result) = rollout(&stage, ROOMY, judged()).await;
-    let Conclusion::Stopped(Stop::Inconclusive { message, .. }) = &result.conclusion else {
+    let Conclusion::Stopped(StopReason::Inconclusive { message, .. }) = &result.conclusion else {
         panic!("{:?}", result.conclusion);
     };
     assert!(message.contains("query failed"), "{message}");
-    assert_eq!(stage.record().await.folded.denied.len(), 0);
-    stage.sandbox.prometheus(|p| p.answers = Answers::Normal);
+    assert_eq!(stage.record().await.compacted.denied.len(), 0);
+    stage.sandbox.prometheus(|p| p.mode = PrometheusMode::Normal);
     assert_eq!(resume(&stage).await.conclusion, VALIDATED);
 }
 
@@ -161,20 +168,23 @@ async fn an_inconclusive_analysis_follows_the_policy(#[case] action: OnInconclus
     let (_, result) = rollout(&stage, ROOMY, policy).await;
     match action {
         OnInconclusive::Rollback => assert!(
-            matches!(&result.conclusion, Conclusion::Ended(Ending::RolledBack { cause: Cause::Inconclusive { .. } })),
+            matches!(
+                &result.conclusion,
+                Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Inconclusive { .. } })
+            ),
             "{:?}",
             result.conclusion
         ),
         OnInconclusive::Continue | OnInconclusive::Hold => assert_eq!(result.conclusion, VALIDATED),
     }
-    assert!(stage.record().await.folded.denied.is_empty(), "an inconclusive analysis denies nothing");
+    assert!(stage.record().await.compacted.denied.is_empty(), "an inconclusive analysis denies nothing");
 }
 
 /// Kills the first process when it emits an event of this kind, and returns the time.
-async fn killed_when(stage: &Stage, values: &'static str, kind: &str) -> Timestamp {
-    let actor = stage.actor("ann");
+async fn killed_when(stage: &RunHarness, values: &'static str, kind: &str) -> Timestamp {
+    let actor = stage.process("ann");
     tokio::select! {
-        result = actor.act(Wish::Rollout(values, judged())) => panic!("it ended: {result:?}"),
+        result = actor.execute(TestCommand::Rollout(values, judged())) => panic!("it ended: {result:?}"),
         () = async {
             while events_of_kind(&actor, kind).is_empty() {
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -194,7 +204,7 @@ async fn elapsed_waits_and_measurements_survive_a_kill(#[case] kind: &str) {
     let killed = killed_when(&stage, THROTTLED, kind).await;
     let looked = looks(&last_run(&stage).await, 0).len();
     let result = resume(&stage).await;
-    assert!(matches!(&result.conclusion, Conclusion::Ended(Ending::RolledBack { cause: Cause::Analysis { .. } })));
+    assert!(matches!(&result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Analysis { .. } })));
     let run = last_run(&stage).await;
     let found = looks(&run, 0);
     assert_eq!(found.len(), 2, "killed at {killed}: {found:?}");

@@ -7,17 +7,17 @@ use bytes::Bytes;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::cause::Cause;
 use kapr::core::rollout::event::{Event, PodState};
-use kapr::core::rollout::outcome::{Conclusion, Ending};
+use kapr::core::rollout::outcome::{Conclusion, RunOutcome};
 use kapr::core::rollout::waiting::WaitReason;
 use kapr::sandbox::{Fault, SandboxConfig};
 use serde_json::{Value, json};
 
-use super::stage::{NAMESPACE, Stage, Wish, policy};
+use super::stage::{NAMESPACE, RunHarness, TestCommand, policy};
 
 const MERGE: &str = "application/merge-patch+json";
 
 /// Sends one request after a delay.
-fn later(stage: &Stage, seconds: u64, method: &'static str, path: String, body: Value) {
+fn later(stage: &RunHarness, seconds: u64, method: &'static str, path: String, body: Value) {
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -30,13 +30,13 @@ fn deployment() -> String {
     "/apis/apps/v1/namespaces/shop/deployments/web".to_owned()
 }
 
-async fn rollout(stage: &Stage) -> kapr::core::rollout::outcome::RunResult {
-    stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap()
+async fn rollout(stage: &RunHarness) -> kapr::core::rollout::outcome::RunResult {
+    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_pod_is_replaced_and_the_step_fills_up() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
         let resized = sandbox.wait_until(Duration::from_mins(1), |view| resized(view).is_some()).await.unwrap();
@@ -44,13 +44,13 @@ async fn a_deleted_pod_is_replaced_and_the_step_fills_up() {
         sandbox.request("DELETE", &path, MERGE, Bytes::new()).await.unwrap();
     });
     let result = rollout(&stage).await;
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Gone).count(), 1);
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
 
 /// The name of a pod at the new values.
-fn resized(view: &kapr::sandbox::View) -> Option<String> {
+fn resized(view: &kapr::sandbox::ClusterSnapshot) -> Option<String> {
     let pods = view.list("pods", NAMESPACE);
     let pod = pods.into_iter().find(|pod| {
         pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"] == "150m"
@@ -61,20 +61,20 @@ fn resized(view: &kapr::sandbox::View) -> Option<String> {
 
 #[tokio::test(start_paused = true)]
 async fn scaled_up_pods_are_selected_by_later_steps() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     later(&stage, 4, "PATCH", deployment(), json!({"spec": {"replicas": 20}}));
     let result = rollout(&stage).await;
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(stage.cpus().len(), 20);
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
 
 #[tokio::test(start_paused = true)]
 async fn scaled_down_pods_are_not_waited_for() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     later(&stage, 4, "PATCH", deployment(), json!({"spec": {"replicas": 3}}));
     let result = rollout(&stage).await;
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(stage.cpus().len(), 3);
     assert!(stage.all_have("150m"));
 }
@@ -82,13 +82,13 @@ async fn scaled_down_pods_are_not_waited_for() {
 #[tokio::test(start_paused = true)]
 async fn a_pause_without_pods_reports_its_wait() {
     let one = super::stage::WEB.replace("replicas: 11", "replicas: 1");
-    let stage = Stage::with(SandboxConfig::default(), &one, 1).await;
-    let actor = stage.actor("ann");
+    let stage = RunHarness::with(SandboxConfig::default(), &one, 1).await;
+    let actor = stage.process("ann");
     later(&stage, 10, "PATCH", deployment(), json!({"spec": {"replicas": 0}}));
     later(&stage, 40, "PATCH", deployment(), json!({"spec": {"replicas": 3}}));
     let long = Policy { pause: Duration::from_secs(20), ..policy() };
-    let result = actor.act(Wish::Rollout("app=requests.cpu=150m", long)).await.unwrap();
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    let result = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", long)).await.unwrap();
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m") && stage.cpus().len() == 3, "{:?}", stage.cpus());
     // Reported once, while the workload has no pods.
     let events = actor.events.lock().unwrap();
@@ -103,18 +103,18 @@ async fn a_pause_without_pods_reports_its_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn pods_from_a_rollout_restart_are_resized() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let restart = json!({"spec": {"template": {"metadata": {"annotations": {"restartedAt": "now"}}}}});
     later(&stage, 4, "PATCH", deployment(), restart);
     let result = rollout(&stage).await;
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(stage.cpus().len(), 11);
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_that_another_client_resizes_is_left_alone() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
         let view = sandbox.wait_until(Duration::from_mins(1), |view| resized(view).is_some()).await.unwrap();
@@ -124,7 +124,7 @@ async fn a_pod_that_another_client_resizes_is_left_alone() {
         sandbox.request("PATCH", &path, strategic, patch.to_string().into()).await.unwrap();
     });
     let result = rollout(&stage).await;
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(result.exit_code, 8);
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Foreign).count(), 1);
     let edited = result.pods.iter().find(|pod| pod.state == PodState::Foreign).unwrap();
@@ -132,7 +132,7 @@ async fn a_pod_that_another_client_resizes_is_left_alone() {
     let foreign = stage.cpus().into_iter().filter(|(asked, has)| asked == "777m" && has == "777m").count();
     assert_eq!(foreign, 1, "{:?}", stage.cpus());
     // And it is not rolled back either.
-    let undone = stage.actor("ann").act(Wish::RollBack).await.unwrap();
+    let undone = stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert_eq!(undone.exit_code, 8);
     assert_eq!(stage.cpus().iter().filter(|(asked, _)| asked == "777m").count(), 1);
     assert_eq!(stage.cpus().iter().filter(|(asked, _)| asked == "100m").count(), 10);
@@ -140,28 +140,32 @@ async fn a_pod_that_another_client_resizes_is_left_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_workload_ends_the_run_without_a_denial() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     later(&stage, 4, "DELETE", deployment(), Value::Null);
     let result = rollout(&stage).await;
-    let Conclusion::Ended(Ending::RolledBack { cause }) = &result.conclusion else { panic!("{:?}", result.conclusion) };
+    let Conclusion::Ended(RunOutcome::RolledBack { cause }) = &result.conclusion else {
+        panic!("{:?}", result.conclusion)
+    };
     assert!(matches!(cause, Cause::WorkloadGone { .. }), "{cause:?}");
-    assert!(!cause.denies());
+    assert!(!cause.denies_revision());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_namespace_that_is_deleted_ends_the_run_without_a_denial() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     later(&stage, 4, "DELETE", "/api/v1/namespaces/shop".to_owned(), Value::Null);
     let result = rollout(&stage).await;
-    let Conclusion::Ended(Ending::RolledBack { cause }) = &result.conclusion else { panic!("{:?}", result.conclusion) };
+    let Conclusion::Ended(RunOutcome::RolledBack { cause }) = &result.conclusion else {
+        panic!("{:?}", result.conclusion)
+    };
     assert!(matches!(cause, Cause::WorkloadGone { .. }), "{cause:?}");
-    assert!(!cause.denies());
+    assert!(!cause.denies_revision());
     assert_eq!(result.exit_code, 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn replacements_of_drained_pods_are_resized() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
         let view = sandbox.wait_until(Duration::from_mins(1), |view| resized(view).is_some()).await.unwrap();
@@ -173,7 +177,7 @@ async fn replacements_of_drained_pods_are_resized() {
         }
     });
     let result = rollout(&stage).await;
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(stage.cpus().len(), 11);
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
@@ -181,48 +185,50 @@ async fn replacements_of_drained_pods_are_resized() {
 #[tokio::test(start_paused = true)]
 async fn a_deleted_record_is_recreated_and_the_run_continues() {
     for seconds in 1..12 {
-        let stage = Stage::eleven().await;
+        let stage = RunHarness::with_eleven_pods().await;
         let path = "/api/v1/namespaces/shop/configmaps/kapr-deployment-web".to_owned();
         later(&stage, seconds, "DELETE", path, Value::Null);
-        let ann = stage.actor("ann");
-        let result = ann.act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-        assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence), "after {seconds} s");
-        assert!(ann.told().iter().any(|event| event.to_string().contains("has been recreated")), "{seconds} s");
+        let ann = stage.process("ann");
+        let result = ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+        assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), "after {seconds} s");
+        assert!(ann.events_json().iter().any(|event| event.to_string().contains("has been recreated")), "{seconds} s");
         assert!(stage.all_have("150m"), "after {seconds} s: {:?}", stage.cpus());
         let run = stage.record().await.run.unwrap();
-        assert!(run.is_ended() && run.intents.len() == 11, "after {seconds} s: {run:?}");
+        assert!(run.is_ended() && run.pods.len() == 11, "after {seconds} s: {run:?}");
         // The rewritten record still has the original baselines.
-        stage.actor("bob").act(Wish::RollBack).await.unwrap();
+        stage.process("bob").execute(TestCommand::RollBack).await.unwrap();
         assert!(stage.all_have("100m"), "after {seconds} s: {:?}", stage.cpus());
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_full_quota_rolls_back_without_a_denial() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let quota = "{apiVersion: v1, kind: ResourceQuota, metadata: {name: most, namespace: shop}, \
                  spec: {hard: {requests.cpu: 1250m}}}";
     stage.sandbox.apply_yaml(quota).await.unwrap();
     let result = rollout(&stage).await;
-    let Conclusion::Ended(Ending::RolledBack { cause }) = &result.conclusion else { panic!("{:?}", result.conclusion) };
+    let Conclusion::Ended(RunOutcome::RolledBack { cause }) = &result.conclusion else {
+        panic!("{:?}", result.conclusion)
+    };
     assert!(matches!(cause, Cause::NamespaceLimit { message, .. } if message.contains("exceeded quota")), "{cause:?}");
     assert_eq!(result.exit_code, 3);
-    assert!(stage.record().await.folded.denied.is_empty());
+    assert!(stage.record().await.compacted.denied.is_empty());
     assert!(stage.all_have("100m"), "{:?}", stage.cpus());
 }
 
 #[tokio::test(start_paused = true)]
 async fn aborting_an_ended_run_is_refused() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     rollout(&stage).await;
-    let failed = stage.actor("bob").act(Wish::Abort).await.unwrap_err();
-    assert!(matches!(&failed, kapr::engine::Failed::Declined(reason) if reason == "Ended { run: 1 }"), "{failed:?}");
+    let failed = stage.process("bob").execute(TestCommand::Abort).await.unwrap_err();
+    assert!(matches!(&failed, kapr::engine::RunError::Declined(reason) if reason == "Ended { run: 1 }"), "{failed:?}");
     assert!(stage.lease_is_free());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_recreated_workload_ends_the_run() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(4)).await;
@@ -231,7 +237,7 @@ async fn a_recreated_workload_ends_the_run() {
     });
     let result = rollout(&stage).await;
     assert!(
-        matches!(&result.conclusion, Conclusion::Ended(Ending::RolledBack { cause: Cause::WorkloadGone { .. } })),
+        matches!(&result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::WorkloadGone { .. } })),
         "{result:?}"
     );
     stage.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "web") == 11).await.unwrap();
@@ -241,17 +247,21 @@ async fn a_recreated_workload_ends_the_run() {
 #[tokio::test(start_paused = true)]
 async fn a_suspended_process_fails_no_pod() {
     for tenths in 30..70 {
-        let stage = Stage::eleven().await;
+        let stage = RunHarness::with_eleven_pods().await;
         // Delay responses, so that the first reconcile after the suspension sees a stale cache.
         stage.sandbox.intercept(Some(Arc::new(|_, _| Fault::Delay(Duration::from_millis(150)))));
-        let actor = stage.actor("ann");
-        let mut work = Box::pin(actor.act(Wish::Rollout("app=requests.cpu=150m", policy())));
+        let actor = stage.process("ann");
+        let mut work = Box::pin(actor.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())));
         let moment = Duration::from_millis(100 * tenths);
         assert!(tokio::time::timeout(moment, &mut work).await.is_err(), "must still be running after {moment:?}");
         // Longer than --resize-timeout. No other process takes over.
         tokio::time::sleep(Duration::from_mins(3)).await;
         let result = work.await.unwrap();
-        assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence), "stopped at {moment:?}");
+        assert_eq!(
+            result.conclusion,
+            Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence),
+            "stopped at {moment:?}"
+        );
         assert!(stage.all_have("150m"), "{:?}", stage.cpus());
     }
 }
@@ -270,14 +280,15 @@ async fn raising_the_memory_limit_of_crash_looping_pods(
     config.version.minor = minor;
     let manifest =
         super::stage::WEB.replace("{labels:", "{annotations: {sandbox.kapr.dev/startup-memory: 200Mi}, labels:");
-    let stage = Stage::with(config, &manifest, 0).await;
+    let stage = RunHarness::with(config, &manifest, 0).await;
     let looping = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE).iter().filter(|pod| pod.to_string().contains("CrashLoopBackOff")).count() == 11
     });
     looping.await.unwrap();
     let adopt = Policy { persist: kapr::core::persist::Persist::Adopt, ..policy() };
-    let result = stage.actor("ann").act(Wish::Rollout(&format!("app=limits.memory={limit}"), adopt)).await.unwrap();
+    let result =
+        stage.process("ann").execute(TestCommand::Rollout(&format!("app=limits.memory={limit}"), adopt)).await.unwrap();
     let ready = stage.sandbox.view().ready_pods(NAMESPACE, "web");
-    let denied = stage.record().await.folded.denied.len();
+    let denied = stage.record().await.compacted.denied.len();
     assert_eq!((result.exit_code, ready, denied), want, "{:?}", result.conclusion);
 }

@@ -12,15 +12,15 @@ use kapr::core::persist::Persist;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::observation::Command;
 use kapr::core::rollout::outcome::Conclusion;
-use kapr::sandbox::{Fault, Phase, Seen};
+use kapr::sandbox::{Fault, LoggedRequest, Phase};
 use serde_json::Value;
 use tokio::sync::Notify;
 
-use super::stage::{Actor, Stage, Wish, policy};
+use super::stage::{RunHarness, TestCommand, TestProcess, policy};
 
 /// Where the process dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum CrashPoint {
     /// The write never reaches the server.
     Before(u64),
     /// The server applied the write, and the response is never read.
@@ -28,10 +28,10 @@ pub enum Moment {
 }
 
 /// Simulates a crash at a write: the request hangs, and the caller drops the process's future.
-fn arm(stage: &Stage, moment: Moment) -> Arc<Notify> {
+fn arm(stage: &RunHarness, moment: CrashPoint) -> Arc<Notify> {
     let (order, dead) = (Mutex::new(Vec::<u64>::new()), Arc::new(Notify::new()));
-    let told = dead.clone();
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+    let reported = dead.clone();
+    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
         if !seen.is_write() || seen.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
@@ -42,11 +42,11 @@ fn arm(stage: &Stage, moment: Moment) -> Arc<Notify> {
         }
         let number = order.iter().position(|known| *known == seen.number).map_or(0, |i| i as u64 + 1);
         let hit = match moment {
-            Moment::Before(n) => at && number == n,
-            Moment::After(n) => !at && number == n,
+            CrashPoint::Before(n) => at && number == n,
+            CrashPoint::After(n) => !at && number == n,
         };
         if hit {
-            told.notify_one();
+            reported.notify_one();
             return Fault::Hang;
         }
         Fault::None
@@ -55,10 +55,15 @@ fn arm(stage: &Stage, moment: Moment) -> Arc<Notify> {
 }
 
 /// Runs the first process until it crashes or ends. Returns `true` if it ended.
-pub async fn first(stage: &Stage, actor: &Actor, wish: Wish<'_>, moment: Moment) -> bool {
+pub async fn run_until_crash(
+    stage: &RunHarness,
+    actor: &TestProcess,
+    wish: TestCommand<'_>,
+    moment: CrashPoint,
+) -> bool {
     let dead = arm(stage, moment);
     let ended = tokio::select! {
-        result = actor.act(wish) => { let _ = result; true }
+        result = actor.execute(wish) => { let _ = result; true }
         () = dead.notified() => false,
     };
     stage.sandbox.intercept(None);
@@ -66,7 +71,7 @@ pub async fn first(stage: &Stage, actor: &Actor, wish: Wish<'_>, moment: Moment)
 }
 
 /// The expected final state.
-pub struct End {
+pub struct ExpectedEnd {
     pub conclusion: fn(&Conclusion) -> bool,
     pub cpu: &'static str,
     /// The baseline CPU request.
@@ -75,20 +80,20 @@ pub struct End {
 
 /// Crashes the scenario at each write in turn, and finishes it from a fresh process. Returns the number of crash
 /// points.
-pub async fn every_point(
-    prepare: impl AsyncFn() -> Stage,
-    wish: impl Fn() -> Wish<'static>,
-    again: impl Fn() -> Wish<'static>,
-    end: End,
+pub async fn crash_at_every_write(
+    prepare: impl AsyncFn() -> RunHarness,
+    wish: impl Fn() -> TestCommand<'static>,
+    again: impl Fn() -> TestCommand<'static>,
+    end: ExpectedEnd,
 ) -> u64 {
     let mut points = 0;
     for after in [false, true] {
         for n in 1.. {
-            let moment = if after { Moment::After(n) } else { Moment::Before(n) };
+            let moment = if after { CrashPoint::After(n) } else { CrashPoint::Before(n) };
             let stage = prepare().await;
             let ended = stage.record().await.run.and_then(|run| run.is_ended().then_some(run.started.run));
-            let before = kept(&stage).await;
-            if first(&stage, &stage.actor("ann"), wish(), moment).await {
+            let before = persistence_state(&stage).await;
+            if run_until_crash(&stage, &stage.process("ann"), wish(), moment).await {
                 break;
             }
             points += 1;
@@ -102,39 +107,43 @@ pub async fn every_point(
             }
             assert!(stage.lease_is_free(), "{moment:?}: the lease is still held");
             assert!(stage.record().await.active().is_none(), "{moment:?}: the run is still active");
-            check_intents(&stage, moment, end.before).await;
-            assert_eq!(kept(&stage).await, before, "{moment:?}: the earlier persistence must be restored");
+            check_write_ahead(&stage, moment, end.before).await;
+            assert_eq!(persistence_state(&stage).await, before, "{moment:?}: the earlier persistence must be restored");
         }
     }
     points
 }
 
 /// The recorded persistence state and the number of admission policy bindings.
-async fn kept(stage: &Stage) -> (Option<(u32, bool)>, usize) {
-    let known = stage.record().await.folded.persistence;
+async fn persistence_state(stage: &RunHarness) -> (Option<(u32, bool)>, usize) {
+    let known = stage.record().await.compacted.persistence;
     let policies = stage.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
     (known.map(|known| (known.run, known.persisted.is_some())), policies)
 }
 
 /// Finishes from a second process: resumes the run, or starts it if nothing was recorded. `before` is the run that had
 /// ended before the scenario.
-async fn finish(stage: &Stage, before: Option<u32>, again: &dyn Fn() -> Wish<'static>) -> Result<Conclusion, String> {
+async fn finish(
+    stage: &RunHarness,
+    before: Option<u32>,
+    again: &dyn Fn() -> TestCommand<'static>,
+) -> Result<Conclusion, String> {
     // An ended run is not restarted. `resume` finds nothing to do and releases the lease.
     let ended_already = stage.record().await.run.is_some_and(|run| run.is_ended() && Some(run.started.run) != before);
-    let wish = if ended_already { Wish::Resume } else { again() };
-    match stage.actor("bob").act(wish).await {
+    let wish = if ended_already { TestCommand::Resume } else { again() };
+    match stage.process("bob").execute(wish).await {
         Ok(result) => Ok(result.conclusion),
         // The first process's last write ended the run, so take the outcome from the record.
-        Err(kapr::engine::Failed::Declined(_) | kapr::engine::Failed::NoRun) => Ok(ended(stage).await),
+        Err(kapr::engine::RunError::Declined(_) | kapr::engine::RunError::NoRun) => Ok(ended(stage).await),
         Err(other) => Err(format!("{other:?}")),
     }
 }
 
-async fn ended(stage: &Stage) -> Conclusion {
+async fn ended(stage: &RunHarness) -> Conclusion {
     use kapr::core::journal::Stage as RunStage;
     let record = stage.record().await;
     match &record.run.expect("there is a run").stage {
-        RunStage::Ended { ending, .. } => Conclusion::Ended(ending.clone()),
+        RunStage::Ended { outcome, .. } => Conclusion::Ended(outcome.clone()),
         other => panic!("not ended: {other:?}"),
     }
 }
@@ -142,7 +151,7 @@ async fn ended(stage: &Stage) -> Conclusion {
 /// Checks that no pod was patched before it was recorded, and that each baseline is the pod's original values.
 ///
 /// The request log is in server order, so each patch is checked against the record as of that moment.
-async fn check_intents(stage: &Stage, moment: Moment, cpu: &str) {
+async fn check_write_ahead(stage: &RunHarness, moment: CrashPoint, cpu: &str) {
     let record = stage.record().await;
     let run = record.run.expect("there is a run");
     let mut known = BTreeSet::new();
@@ -157,8 +166,8 @@ async fn check_intents(stage: &Stage, moment: Moment, cpu: &str) {
             patches += 1;
         }
     }
-    assert!(patches > 0 || run.intents.is_empty(), "{moment:?}: intents and no patch");
-    for intent in run.intents.values() {
+    assert!(patches > 0 || run.pods.is_empty(), "{moment:?}: intents and no patch");
+    for intent in run.pods.values() {
         let before = intent.baseline["app"].to_string();
         let wanted = format!("requests.cpu={cpu},requests.memory=64Mi,limits.memory=128Mi");
         assert_eq!(before, wanted, "{moment:?}: {}", intent.name);
@@ -183,20 +192,20 @@ fn names_in(body: &[u8]) -> Vec<String> {
 }
 
 fn validated(conclusion: &Conclusion) -> bool {
-    use kapr::core::rollout::outcome::Ending;
-    *conclusion == Conclusion::Ended(Ending::ValidatedWithoutPersistence)
+    use kapr::core::rollout::outcome::RunOutcome;
+    *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)
 }
 
 fn rolled_back(conclusion: &Conclusion) -> bool {
-    use kapr::core::rollout::outcome::Ending;
-    matches!(conclusion, Conclusion::Ended(Ending::RolledBack { .. }))
+    use kapr::core::rollout::outcome::RunOutcome;
+    matches!(conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. }))
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_run_that_passes() {
-    let end = End { conclusion: validated, cpu: "150m", before: "100m" };
-    let wish = || Wish::Rollout("app=requests.cpu=150m", policy());
-    let points = every_point(async || Stage::eleven().await, wish, wish, end).await;
+    let end = ExpectedEnd { conclusion: validated, cpu: "150m", before: "100m" };
+    let wish = || TestCommand::Rollout("app=requests.cpu=150m", policy());
+    let points = crash_at_every_write(async || RunHarness::with_eleven_pods().await, wish, wish, end).await;
     println!("{points} crash points of a run that passes");
     assert!(points > 40, "only {points} points");
 }
@@ -205,14 +214,14 @@ async fn a_run_that_passes() {
 async fn a_failure_in_the_second_step_and_its_rollback() {
     // The third pod in StableHash order crashes after its resize.
     let prepare = async || {
-        let stage = Stage::eleven().await;
+        let stage = RunHarness::with_eleven_pods().await;
         let third = third_pod(&stage);
         stage.sandbox.behave("shop", &third, |b| b.crash_after_resize = Some(Duration::from_secs(1)));
         stage
     };
-    let end = End { conclusion: rolled_back, cpu: "100m", before: "100m" };
-    let wish = || Wish::Rollout("app=requests.cpu=150m", policy());
-    let points = every_point(prepare, wish, wish, end).await;
+    let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let wish = || TestCommand::Rollout("app=requests.cpu=150m", policy());
+    let points = crash_at_every_write(prepare, wish, wish, end).await;
     println!("{points} crash points of a run that fails in step 2");
     assert!(points > 15, "only {points} points");
 }
@@ -220,65 +229,65 @@ async fn a_failure_in_the_second_step_and_its_rollback() {
 #[tokio::test(start_paused = true)]
 async fn a_failure_after_a_persisted_run() {
     let prepare = async || {
-        let stage = Stage::eleven().await;
+        let stage = RunHarness::with_eleven_pods().await;
         let steps = "100%".parse().unwrap();
         let kept = Policy { steps, persist: Persist::AdmissionOnNextPodTemplateChange, ..policy() };
-        stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", kept)).await.unwrap();
+        stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", kept)).await.unwrap();
         stage
     };
-    let end = End { conclusion: rolled_back, cpu: "150m", before: "150m" };
+    let end = ExpectedEnd { conclusion: rolled_back, cpu: "150m", before: "150m" };
     // More than any node has.
-    let wish = || Wish::Rollout("app=requests.cpu=900", policy());
-    let points = every_point(prepare, wish, wish, end).await;
+    let wish = || TestCommand::Rollout("app=requests.cpu=900", policy());
+    let points = crash_at_every_write(prepare, wish, wish, end).await;
     println!("{points} crash points of a run that removes and restores a policy");
     assert!(points > 25, "only {points} points");
 }
 
 /// A run that was interrupted in its second step: three pods are at 150m.
-async fn interrupted() -> Stage {
-    let stage = Stage::eleven().await;
-    let ann = stage.actor("ann");
+async fn interrupted() -> RunHarness {
+    let stage = RunHarness::with_eleven_pods().await;
+    let ann = stage.process("ann");
     let commands = ann.commands.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(11)).await;
         let _ = commands.send(Command::Interrupt { signal: 2 });
     });
-    ann.act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     stage
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_supersession_in_flight() {
-    let end = End { conclusion: validated, cpu: "170m", before: "100m" };
-    let wish = || Wish::Rollout("app=requests.cpu=170m", policy());
-    let points = every_point(interrupted, wish, wish, end).await;
+    let end = ExpectedEnd { conclusion: validated, cpu: "170m", before: "100m" };
+    let wish = || TestCommand::Rollout("app=requests.cpu=170m", policy());
+    let points = crash_at_every_write(interrupted, wish, wish, end).await;
     println!("{points} crash points of a supersession");
     assert!(points > 40, "only {points} points");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_abort() {
-    let end = End { conclusion: aborted, cpu: "", before: "100m" };
-    let points = every_point(interrupted, || Wish::Abort, || Wish::Abort, end).await;
+    let end = ExpectedEnd { conclusion: aborted, cpu: "", before: "100m" };
+    let points = crash_at_every_write(interrupted, || TestCommand::Abort, || TestCommand::Abort, end).await;
     println!("{points} crash points of an abort");
     assert!(points >= 6, "only {points} points");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_that_is_itself_killed() {
-    let end = End { conclusion: rolled_back, cpu: "100m", before: "100m" };
-    let points = every_point(interrupted, || Wish::RollBack, || Wish::RollBack, end).await;
+    let end = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let points = crash_at_every_write(interrupted, || TestCommand::RollBack, || TestCommand::RollBack, end).await;
     println!("{points} crash points of a rollback");
     assert!(points >= 10, "only {points} points");
 }
 
 fn aborted(conclusion: &Conclusion) -> bool {
-    use kapr::core::rollout::outcome::Ending;
-    matches!(conclusion, Conclusion::Ended(Ending::Aborted { .. }))
+    use kapr::core::rollout::outcome::RunOutcome;
+    matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. }))
 }
 
 /// The pod that the second step of 10%, 25% selects.
-fn third_pod(stage: &Stage) -> String {
+fn third_pod(stage: &RunHarness) -> String {
     use kapr::core::pod::PodUid;
     let view = stage.sandbox.view();
     let uid = view.get("deployments", "shop", "web").unwrap()["metadata"]["uid"].as_str().unwrap().to_owned();
@@ -292,5 +301,5 @@ fn third_pod(stage: &Stage) -> String {
 #[tokio::test(start_paused = true)]
 async fn the_total_of_a_resumed_run_includes_pods_resized_earlier() {
     let run = interrupted().await.record().await.run.unwrap();
-    assert_eq!((run.intents.len(), kapr::core::fleet::Asks::resumed(&run).millicores), (3, 11 * 50));
+    assert_eq!((run.pods.len(), kapr::core::fleet::RequestsDelta::resumed(&run).millicores), (3, 11 * 50));
 }

@@ -10,22 +10,22 @@ use kapr::cluster::connect::{ConnectOptions, Connection, Invocation};
 use kapr::cluster::environment::Environment;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::event::Event;
-use kapr::core::rollout::outcome::{Conclusion, Ending, RunResult, Stop};
+use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::stage::{Actor, Stage, Wish, policy};
-use crate::proxy::{Proxy, Wrong};
+use super::stage::{RunHarness, TestCommand, TestProcess, policy};
+use crate::proxy::{Proxy, ProxyFault};
 
 /// The source of a kubeconfig's credentials.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum From {
+enum CredentialSource {
     Kubeconfig,
     TokenFile,
     Plugin,
 }
 
-impl From {
+impl CredentialSource {
     fn user(self, folder: &Path) -> Value {
         let file = folder.join("token");
         match self {
@@ -52,8 +52,8 @@ fn quick() -> Policy {
 
 /// Runs a rollout through a proxy that accepts the token `old` until the first step is at target, and then only
 /// `accepted`. At that point the user logs in with `new`.
-async fn rotated(from: From, new: &str, accepted: &'static str) -> (Stage, RunResult, Vec<Event>) {
-    let stage = Stage::eleven().await;
+async fn rotated(from: CredentialSource, new: &str, accepted: &'static str) -> (RunHarness, RunResult, Vec<Event>) {
+    let stage = RunHarness::with_eleven_pods().await;
     let served = stage.sandbox.serve("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let (proxy, folder) = (Proxy::to(&format!("http://{}", served.address())), tempfile::tempdir().unwrap());
     from.log_in(&proxy, folder.path(), "old");
@@ -61,13 +61,13 @@ async fn rotated(from: From, new: &str, accepted: &'static str) -> (Stage, RunRe
     let seen = rotated.clone();
     proxy.set(move |asked| {
         let wanted = if seen.load(Ordering::Relaxed) { accepted } else { "old" };
-        if asked.authorization == format!("Bearer {wanted}") { Wrong::Nothing } else { Wrong::Refused(401) }
+        if asked.authorization == format!("Bearer {wanted}") { ProxyFault::Pass } else { ProxyFault::Refused(401) }
     });
     let options = ConnectOptions { kubeconfig: Some(folder.path().join("config")), ..ConnectOptions::default() };
     let connection = Connection::open(options, Environment::default(), Invocation::default()).await.unwrap();
-    let actor = Actor::over(&connection, "ann", stage.clock);
+    let actor = TestProcess::over(&connection, "ann", stage.clock);
     let events = actor.events.clone();
-    let act = actor.act(Wish::Rollout("app=requests.cpu=150m", quick()));
+    let act = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", quick()));
     let log_in = async {
         while !events.lock().unwrap().iter().any(|(_, event)| matches!(event, Event::StepAtTarget { .. })) {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -86,24 +86,25 @@ async fn rotated(from: From, new: &str, accepted: &'static str) -> (Stage, RunRe
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_continues_with_rotated_credentials(
-    #[values(From::Kubeconfig, From::TokenFile, From::Plugin)] from: From,
+    #[values(CredentialSource::Kubeconfig, CredentialSource::TokenFile, CredentialSource::Plugin)]
+    from: CredentialSource,
 ) {
     let (stage, result, _) = rotated(from, "new", "new").await;
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
     assert!(stage.lease_is_free());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_stops_if_the_new_credentials_are_rejected() {
-    let (stage, result, _) = rotated(From::TokenFile, "new", "another").await;
-    let Conclusion::Stopped(Stop::Refused { message }) = &result.conclusion else { panic!("{result:?}") };
+    let (stage, result, _) = rotated(CredentialSource::TokenFile, "new", "another").await;
+    let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else { panic!("{result:?}") };
     assert!(message.ends_with("the API server does not accept the credentials (Unauthorized)"), "{message}");
     assert_eq!(result.exit_code, 7);
     assert!(result.next[0].contains("resume"), "{:?}", result.next);
 
     // The revision is not denied, and the run can be resumed.
     let record = stage.record().await;
-    assert!(record.folded.denied.is_empty());
+    assert!(record.compacted.denied.is_empty());
     assert!(record.active().is_some());
 }

@@ -6,17 +6,17 @@ use kapr::cluster::KubeLifecycle;
 use kapr::cluster::connect::Connection;
 use kapr::core::eviction::event::{Event, Mode, PodEvent, PodState};
 use kapr::core::eviction::objects::Target;
-use kapr::core::eviction::outcome::{EvictResult, Outcome, Stop};
+use kapr::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome};
 use kapr::core::pod::PodUid;
 use kapr::sandbox::SandboxConfig;
 use rstest::rstest;
 use serde_json::json;
 
-use super::stage::{NAMESPACE, Stage, WEB};
+use super::stage::{NAMESPACE, RunHarness, WEB};
 use crate::mortal::process_until;
 
 /// Evicts the first pod with a timeout of 15 s on the paused clock.
-async fn evict(stage: &Stage, mode: Mode) -> (EvictResult, Vec<PodEvent>) {
+async fn evict(stage: &RunHarness, mode: Mode) -> (EvictResult, Vec<PodEvent>) {
     let view = stage.sandbox.view();
     let field = |name: &str| view.list("pods", NAMESPACE)[0]["metadata"][name].as_str().unwrap();
     let targets = [Target { name: field("name").into(), uid: PodUid::new(field("uid")) }];
@@ -24,7 +24,7 @@ async fn evict(stage: &Stage, mode: Mode) -> (EvictResult, Vec<PodEvent>) {
     let (stop, stops) = tokio::sync::mpsc::unbounded_channel();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(15)).await;
-        stop.send(Stop::TimedOut)
+        stop.send(EvictStopReason::TimedOut)
     });
     let mut events = Vec::new();
     let mut collect = |_: jiff::Timestamp, event: &Event| {
@@ -39,13 +39,13 @@ async fn evict(stage: &Stage, mode: Mode) -> (EvictResult, Vec<PodEvent>) {
 #[rstest]
 #[tokio::test(start_paused = true)]
 async fn a_terminating_pod_is_reported_with_its_deadline(#[values(Mode::Api, Mode::Drive)] mode: Mode) {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(30));
     let (result, events) = evict(&stage, mode).await;
     assert_eq!((result.outcome, result.exit_code), (Outcome::PartlyEvicted, 5));
     let view = stage.sandbox.view();
     let deadline = &view.get("pods", NAMESPACE, &result.pods[0].name).unwrap()["metadata"]["deletionTimestamp"];
-    assert_eq!(json!(result.pods[0].fate), json!({"outcome": "Leaving", "deadline": deadline}));
+    assert_eq!(json!(result.pods[0].outcome), json!({"outcome": "Leaving", "deadline": deadline}));
     assert!(events.iter().all(|pod| pod.state != PodState::Withdrawing));
 }
 
@@ -60,7 +60,7 @@ async fn the_unhealthy_pod_policy_is_reported_only_if_it_blocks(
     #[case] want: Option<bool>,
 ) {
     let annotated = format!("{{annotations: {{sandbox.kapr.dev/never-ready: '{}'}}, labels:", ready == 0);
-    let stage = Stage::with(SandboxConfig::default(), &WEB.replace("{labels:", &annotated), ready).await;
+    let stage = RunHarness::with(SandboxConfig::default(), &WEB.replace("{labels:", &annotated), ready).await;
     let running = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE).iter().filter(|pod| pod["status"]["phase"] == "Running").count() == 11
     });

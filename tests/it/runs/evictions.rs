@@ -12,12 +12,12 @@ use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::Outcome;
 use kapr::core::pod::PodUid;
 use kapr::core::policy::{OnDeferred, OnInfeasible, Policy};
-use kapr::sandbox::{Behaviour, NodeConfig, SandboxConfig, View};
+use kapr::sandbox::{Behaviour, ClusterSnapshot, NodeConfig, SandboxConfig};
 use serde_json::{Value, json};
 
-use super::stage::{NAMESPACE, Stage, WEB, Wish, policy};
+use super::stage::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
 use crate::e2e::evict::play::comparable;
-use crate::mortal::{Moment, Mortal, killed, process};
+use crate::mortal::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
 
 const POD: &str = r"
 apiVersion: v1
@@ -33,9 +33,9 @@ spec:
   containers: [{name: app, image: kapr.test/busybox:1}]
 ";
 
-async fn stage(responders: &str) -> (Stage, Target) {
+async fn stage(responders: &str) -> (RunHarness, Target) {
     let config = SandboxConfig::default();
-    let stage = Stage::with(config, &POD.replace("RESPONDERS", responders), 0).await;
+    let stage = RunHarness::with(config, &POD.replace("RESPONDERS", responders), 0).await;
     let seen = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["phase"] == "Running")
     });
@@ -44,12 +44,12 @@ async fn stage(responders: &str) -> (Stage, Target) {
     (stage, Target { name: "web-0".into(), uid: PodUid::new(&uid) })
 }
 
-fn port(stage: &Stage) -> KubeLifecycle {
+fn port(stage: &RunHarness) -> KubeLifecycle {
     KubeLifecycle::new(&Connection::from_client(stage.sandbox.client(), NAMESPACE), "kubectl-kapr")
 }
 
 /// Adds a second request, which keeps the Eviction from being garbage collected.
-async fn second_requester(stage: &Stage, target: &Target) {
+async fn second_requester(stage: &RunHarness, target: &Target) {
     let spec = json!({"target": {"pod": {"name": target.name, "uid": target.uid}},
         "requester": "test.example.com/second", "intent": "Eviction"});
     let request = json!({"apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "EvictionRequest",
@@ -58,14 +58,14 @@ async fn second_requester(stage: &Stage, target: &Target) {
 }
 
 /// The requests that the server rejected, excluding conflicts (409).
-fn refused(stage: &Stage) -> Vec<String> {
+fn refused(stage: &RunHarness) -> Vec<String> {
     let requests = stage.sandbox.requests();
     let refused = requests.iter().filter(|request| matches!(request.status, 400 | 403 | 422));
     refused.map(|request| format!("{} {} {}", request.status, request.method, request.path)).collect()
 }
 
 /// The Eviction and the second request, after kapr's request has been cleaned up.
-async fn end(stage: &Stage) -> Vec<Value> {
+async fn end(stage: &RunHarness) -> Vec<Value> {
     let is_tidy = |objects: &[&Value]| {
         objects.iter().all(|object| {
             let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);
@@ -88,12 +88,12 @@ async fn a_crash_at_any_write_recovers_to_the_same_state() {
     assert_eq!(result.outcome, Outcome::Evicted);
     let expected = end(&whole).await;
     let mut points = 0;
-    for moment in (1..40).flat_map(|number| [Moment::Before(number), Moment::After(number)]) {
+    for moment in (1..40).flat_map(|number| [LifecycleCrashPoint::Before(number), LifecycleCrashPoint::After(number)]) {
         let (stage, target) = stage("[]").await;
         second_requester(&stage, &target).await;
         let targets = [target];
-        let mortal = Mortal::new(port(&stage), moment);
-        if killed(&mortal, &stage.clock, NAMESPACE, &targets).await.is_some() {
+        let mortal = CrashingLifecycle::new(port(&stage), moment);
+        if run_until_crash(&mortal, &stage.clock, NAMESPACE, &targets).await.is_some() {
             break;
         }
         points += 1;
@@ -108,11 +108,11 @@ async fn a_crash_at_any_write_recovers_to_the_same_state() {
 /// The new process starts in request mode, and must detect that only kapr has driven the Eviction.
 #[tokio::test(start_paused = true)]
 async fn request_mode_recovers_a_crashed_driver() {
-    for moment in (1..9).map(Moment::After) {
+    for moment in (1..9).map(LifecycleCrashPoint::After) {
         let (stage, target) = stage("[{name: a.example.com/x, priority: 2000}]").await;
         let targets = [target];
-        let mortal = Mortal::new(port(&stage), moment);
-        assert!(killed(&mortal, &stage.clock, NAMESPACE, &targets).await.is_none(), "{moment:?}");
+        let mortal = CrashingLifecycle::new(port(&stage), moment);
+        assert!(run_until_crash(&mortal, &stage.clock, NAMESPACE, &targets).await.is_none(), "{moment:?}");
         let (port, mut modes) = (port(&stage), Vec::new());
         let mut note = |_: jiff::Timestamp, event: &Event| {
             if let Event::Mode { mode, .. } = event {
@@ -204,11 +204,11 @@ async fn a_deleted_target_does_not_block_the_next() {
 }
 
 /// Tracks the minimum number of ready pods from now on.
-pub(super) fn fewest_ready(stage: &Stage) -> Arc<AtomicUsize> {
+pub(super) fn fewest_ready(stage: &RunHarness) -> Arc<AtomicUsize> {
     let fewest = Arc::new(AtomicUsize::new(usize::MAX));
     let (sandbox, seen) = (stage.sandbox.clone(), Arc::clone(&fewest));
     tokio::spawn(async move {
-        let count = |view: &View| {
+        let count = |view: &ClusterSnapshot| {
             seen.fetch_min(view.ready_pods(NAMESPACE, "web"), Ordering::Relaxed);
             false
         };
@@ -250,7 +250,7 @@ spec:
 ";
 
 /// Resizes the pods down to 100m, then fills the freed capacity with another pod.
-pub(super) async fn shrink_and_fill(stage: &Stage) {
+pub(super) async fn shrink_and_fill(stage: &RunHarness) {
     let view = stage.sandbox.view();
     for pod in view.list("pods", NAMESPACE) {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}/resize", pod["metadata"]["name"].as_str().unwrap());
@@ -272,11 +272,11 @@ pub(super) async fn shrink_and_fill(stage: &Stage) {
 async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi"), NodeConfig::new("node-2", "2", "8Gi")];
     let behaviour = Behaviour { ready_delay: Duration::from_secs(10), ..Behaviour::default() };
-    let stage = Stage::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, CROWDED, 3).await;
+    let stage = RunHarness::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, CROWDED, 3).await;
     shrink_and_fill(&stage).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
     let fewest = fewest_ready(&stage);
-    let result = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
     assert_eq!(result.exit_code, 0, "{result:?}");
     assert_eq!(fewest.load(Ordering::Relaxed), 2);
     let view = stage.sandbox.view();
@@ -290,16 +290,16 @@ async fn a_run_evicts_pods_whose_node_lacks_capacity() {
 }
 
 /// A Deployment with four pods, each of which takes `ready_delay` to become ready.
-async fn four(ready_delay: Duration) -> (Stage, Vec<Target>) {
+async fn four(ready_delay: Duration) -> (RunHarness, Vec<Target>) {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
     let behaviour = Behaviour { ready_delay, ..Behaviour::default() };
-    let stage = Stage::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 4).await;
+    let stage = RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 4).await;
     let targets = targets(&stage);
     (stage, targets)
 }
 
 /// The current pods.
-fn targets(stage: &Stage) -> Vec<Target> {
+fn targets(stage: &RunHarness) -> Vec<Target> {
     let target = |pod: &Value| Target {
         name: pod["metadata"]["name"].as_str().unwrap().into(),
         uid: PodUid::new(pod["metadata"]["uid"].as_str().unwrap()),
@@ -310,11 +310,11 @@ fn targets(stage: &Stage) -> Vec<Target> {
 /// After a crash with one pod unavailable, availability is measured against the desired replicas.
 #[tokio::test(start_paused = true)]
 async fn a_new_process_counts_missing_replicas() {
-    for moment in [4, 8, 12].map(Moment::After) {
+    for moment in [4, 8, 12].map(LifecycleCrashPoint::After) {
         let (stage, first) = four(Duration::from_secs(20)).await;
         let fewest = fewest_ready(&stage);
-        let mortal = Mortal::new(port(&stage), moment);
-        assert!(killed(&mortal, &stage.clock, NAMESPACE, &first).await.is_none(), "{moment:?}");
+        let mortal = CrashingLifecycle::new(port(&stage), moment);
+        assert!(run_until_crash(&mortal, &stage.clock, NAMESPACE, &first).await.is_none(), "{moment:?}");
         let (port, targets) = (port(&stage), targets(&stage));
         let result = process(&port, &stage.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
         assert_eq!((result.outcome, fewest.load(Ordering::Relaxed)), (Outcome::Evicted, 3), "{moment:?}");
@@ -323,7 +323,7 @@ async fn a_new_process_counts_missing_replicas() {
 
 /// Evicts four pods in turn, and patches the workload when the first is terminating. Returns the outcome (`None` after
 /// five minutes), the notices, and the number of evictions started.
-async fn succession(change: serde_json::Value) -> (Option<Outcome>, Vec<String>, usize) {
+async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Vec<String>, usize) {
     let (stage, targets) = four(Duration::ZERO).await;
     let (mut notices, mut first) = (Vec::new(), Some(change));
     let mut asked = std::collections::BTreeSet::new();
@@ -352,7 +352,7 @@ async fn succession(change: serde_json::Value) -> (Option<Outcome>, Vec<String>,
 
 #[tokio::test(start_paused = true)]
 async fn a_scale_down_lowers_the_expected_replicas() {
-    let (end, notices, _) = succession(json!({"spec": {"replicas": 2}})).await;
+    let (end, notices, _) = evict_while_patching(json!({"spec": {"replicas": 2}})).await;
     assert_eq!((end, notices), (Some(Outcome::Evicted), Vec::new()));
 }
 
@@ -360,7 +360,7 @@ async fn a_scale_down_lowers_the_expected_replicas() {
 async fn an_unschedulable_replacement_blocks_further_evictions() {
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "900"}}});
     let change = json!({"spec": {"paused": false, "template": {"spec": {"containers": [container]}}}});
-    let (end, notices, asked) = succession(change).await;
+    let (end, notices, asked) = evict_while_patching(change).await;
     assert_eq!((end, asked), (None, 1));
     let [notice] = &*notices else { panic!("{notices:?}") };
     assert!(notice.starts_with("waiting for ready pods before the next eviction: 3 of 4 ready; cannot schedule web-"));
@@ -374,7 +374,7 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
     let fewest = fewest_ready(&stage);
     let other = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", targets[1].name);
     stage.sandbox.request("DELETE", &other, "application/json", "{}".into()).await.unwrap();
-    let unready = |view: &View| view.ready_pods(NAMESPACE, "web") == 3;
+    let unready = |view: &ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == 3;
     stage.sandbox.wait_until(Duration::from_mins(1), unready).await.unwrap();
     let mut notices = Vec::new();
     let mut note = |_: jiff::Timestamp, event: &Event| {
@@ -393,7 +393,7 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
 async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let nodes = vec![NodeConfig::new("node-1", "2", "8Gi")];
     let manifest = CROWDED.replace("cpu: 500m", "cpu: 100m");
-    let stage = Stage::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
+    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
     let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "3"}}});
     // No pod of the new template finds a node, so the change itself replaces none.
@@ -403,7 +403,7 @@ async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     stage.sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
     let fewest = fewest_ready(&stage);
     let policy = Policy { steps: "100%".parse().unwrap(), on_infeasible: OnInfeasible::Evict, ..policy() };
-    let result = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=3", policy)).await.unwrap();
+    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=3", policy)).await.unwrap();
     assert_eq!((result.exit_code, fewest.load(Ordering::Relaxed)), (4, 2), "{result:?}");
 }
 
@@ -411,9 +411,9 @@ async fn an_unschedulable_template_costs_a_run_only_one_pod() {
 #[tokio::test(start_paused = true)]
 async fn a_run_does_not_pass_without_the_replacement_pod() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
-    let stage = Stage::with(SandboxConfig { nodes, ..SandboxConfig::default() }, CROWDED, 3).await;
+    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, CROWDED, 3).await;
     shrink_and_fill(&stage).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
-    let result = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
     assert_eq!(result.exit_code, 4, "{result:?}");
 }

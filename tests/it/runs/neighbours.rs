@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use kapr::core::policy::Policy;
 use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::{Conclusion, Ending, Stop};
+use kapr::core::rollout::outcome::{Conclusion, RunOutcome, StopReason};
 use kapr::sandbox::{NodeConfig, Sandbox, SandboxConfig, Version};
 use rstest::rstest;
 use serde_json::json;
 
-use super::stage::{NAMESPACE, Stage, WEB, Wish, policy};
+use super::stage::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
 
 /// Pods that are created with a CPU request of 500m instead of 100m, until they have started.
 fn boosted() -> String {
@@ -37,7 +37,7 @@ async fn remove_boost(sandbox: &Sandbox, every: Duration) {
 #[case::meanwhile(2)]
 #[tokio::test(start_paused = true)]
 async fn a_removed_startup_boost_is_never_restored(#[case] every: u64) {
-    let stage = Stage::with(SandboxConfig::default(), &boosted(), 11).await;
+    let stage = RunHarness::with(SandboxConfig::default(), &boosted(), 11).await;
     assert!(stage.all_have("500m"), "{:?}", stage.cpus());
     let (sandbox, every) = (stage.sandbox.clone(), Duration::from_secs(every));
     let removal = async move { remove_boost(&sandbox, every).await };
@@ -46,12 +46,12 @@ async fn a_removed_startup_boost_is_never_restored(#[case] every: u64) {
     } else {
         tokio::spawn(removal);
     }
-    let ran = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    assert_eq!(ran.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    let ran = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    assert_eq!(ran.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(ran.exit_code, 0, "{:?}", ran.pods);
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
-    let back = stage.actor("ann").act(Wish::RollBack).await.unwrap();
-    assert!(matches!(back.conclusion, Conclusion::Ended(Ending::RolledBack { .. })), "{:?}", back.conclusion);
+    let back = stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    assert!(matches!(back.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{:?}", back.conclusion);
     assert!(stage.all_have("100m"), "{:?}", stage.cpus());
 }
 
@@ -72,25 +72,25 @@ async fn preemptions_are_counted_across_a_resume() {
     let manifest = format!("{class}{web}{}{}", LOW.replace("NAME", "low-a"), LOW.replace("NAME", "low-b"));
     let nodes = vec![NodeConfig::new("only", "1", "64Gi")];
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
-    let stage = Stage::with(config, &manifest, 2).await;
+    let stage = RunHarness::with(config, &manifest, 2).await;
     let ready = stage.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 4).await;
     ready.unwrap_or_else(|_| panic!("all run"));
     let policy = Policy { steps: "1,100%".parse().unwrap(), allow_preemption: true, ..policy() };
 
-    let ann = stage.actor("ann");
+    let ann = stage.process("ann");
     let (sandbox, commands) = (stage.sandbox.clone(), ann.commands.clone());
     tokio::spawn(async move {
         let left = sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 3).await;
         left.unwrap_or_else(|_| panic!("one leaves"));
         commands.send(Command::Interrupt { signal: 2 }).unwrap();
     });
-    let stopped = ann.act(Wish::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
-    assert_eq!(stopped.conclusion, Conclusion::Stopped(Stop::Interrupted { signal: 2 }));
+    let stopped = ann.execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    assert_eq!(stopped.conclusion, Conclusion::Stopped(StopReason::Interrupted { signal: 2 }));
     assert_eq!(stopped.preempted.len(), 1);
-    let ended = stage.actor("bob").act(Wish::Resume).await.unwrap();
-    assert_eq!(ended.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    let ended = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+    assert_eq!(ended.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert_eq!(ended.preempted, ["shop/low-a", "shop/low-b"]);
     assert_eq!(stage.record().await.run.unwrap().preempted, ended.preempted);
     let status = stage.status().await;
-    assert_eq!(status.survey.unwrap().result.unwrap().preempted, ended.preempted);
+    assert_eq!(status.inspection.unwrap().result.unwrap().preempted, ended.preempted);
 }

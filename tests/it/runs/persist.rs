@@ -6,22 +6,22 @@ use kapr::core::journal::Entry;
 use kapr::core::persist::Persist;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::observation::Command;
-use kapr::core::rollout::outcome::{Conclusion, Ending, RunResult};
-use kapr::sandbox::Denied;
+use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::sandbox::DenyRule;
 use serde_json::{Value, json};
 
-use super::stage::{NAMESPACE, Stage, Wish, policy, web};
+use super::stage::{NAMESPACE, RunHarness, TestCommand, policy, web};
 
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
-const AWAITING: Conclusion = Conclusion::Ended(Ending::ValidatedAwaitingPersistence);
+const AWAITING: Conclusion = Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence);
 
-async fn persisted(stage: &Stage, cpu: &str, persist: Persist) -> RunResult {
+async fn persisted(stage: &RunHarness, cpu: &str, persist: Persist) -> RunResult {
     let policy = Policy { persist, ..policy() };
-    stage.actor("ann").act(Wish::Rollout(&format!("app=requests.cpu={cpu}"), policy)).await.unwrap()
+    stage.process("ann").execute(TestCommand::Rollout(&format!("app=requests.cpu={cpu}"), policy)).await.unwrap()
 }
 
 /// Deploys an image with a manifest that has the original values. Returns the template's resulting CPU request.
-async fn deploy(stage: &Stage, image: &str, dry_run: bool) -> Value {
+async fn deploy(stage: &RunHarness, image: &str, dry_run: bool) -> Value {
     let container = json!({"name": "app", "image": image, "resources": {"requests": {"cpu": "100m"}}});
     let patch = json!({"spec": {"template": {"spec": {"containers": [container]}}}}).to_string();
     let path =
@@ -32,18 +32,18 @@ async fn deploy(stage: &Stage, image: &str, dry_run: bool) -> Value {
 
 #[tokio::test(start_paused = true)]
 async fn the_next_image_change_persists_the_values() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let result = persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     assert_eq!((result.conclusion, result.exit_code), (AWAITING, 0));
     assert_eq!(deploy(&stage, "kapr.test/busybox:2", false).await, "150m");
-    let workload = stage.actor("bob").cluster().workload(&web()).await.unwrap().unwrap();
-    assert!(matches!(stage.record().await.news(&workload), Some(Entry::Persisted { .. })));
+    let workload = stage.process("bob").cluster().workload(&web()).await.unwrap().unwrap();
+    assert!(matches!(stage.record().await.persisted_entry(&workload), Some(Entry::Persisted { .. })));
     // Reapplying the old manifest changes nothing.
     assert_eq!(deploy(&stage, "kapr.test/busybox:2", false).await, "150m");
 }
 
 /// The names, annotations and specs of the cluster's policies.
-fn policies(stage: &Stage) -> Vec<Value> {
+fn policies(stage: &RunHarness) -> Vec<Value> {
     let view = stage.sandbox.view();
     let all = ["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"].map(|plural| view.list(plural, ""));
     let text = |one: &Value| json!([one["metadata"]["name"], one["metadata"]["annotations"], one["spec"]]);
@@ -52,79 +52,79 @@ fn policies(stage: &Stage) -> Vec<Value> {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_run_removes_the_pending_policy_and_rollback_restores_it() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     let before = policies(&stage);
     assert_eq!(before.len(), 2);
     let result = persisted(&stage, "200m", Persist::None).await;
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     let record = stage.record().await;
-    assert_eq!(record.folded.runs[0].ending, Ending::ValidatedWithoutPersistence);
+    assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
     assert_eq!(deploy(&stage, "kapr.test/busybox:2", true).await, "100m");
 
     // The rollback restores the pods' previous values and the policy that persists them.
-    let result = stage.actor("ann").act(Wish::RollBack).await.unwrap();
-    assert_eq!(result.kept_again["app"].to_string(), "requests.cpu=150m");
+    let result = stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    assert_eq!(result.restored_persistence["app"].to_string(), "requests.cpu=150m");
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
     assert_eq!(policies(&stage), before);
     assert_eq!(deploy(&stage, "kapr.test/busybox:2", true).await, "150m");
     let record = stage.record().await;
-    assert_eq!(record.folded.runs[0].ending, Ending::ValidatedAwaitingPersistence);
-    assert_eq!(record.folded.persistence.map(|known| (known.run, known.persisted)), Some((1, None)));
+    assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedAwaitingPersistence);
+    assert_eq!(record.compacted.persistence.map(|known| (known.run, known.persisted)), Some((1, None)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_removes_the_runs_own_policy() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
-    stage.actor("ann").act(Wish::RollBack).await.unwrap();
+    stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert_eq!(deploy(&stage, "kapr.test/busybox:2", true).await, "100m");
-    assert_eq!((policies(&stage), stage.record().await.folded.persistence), (Vec::new(), None));
+    assert_eq!((policies(&stage), stage.record().await.compacted.persistence), (Vec::new(), None));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_abort_restores_the_previous_policy() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     persisted(&stage, "150m", Persist::Pods).await;
     let before = policies(&stage);
-    let ann = stage.actor("ann");
+    let ann = stage.process("ann");
     let commands = ann.commands.clone();
-    let run = ann.act(Wish::Rollout("app=requests.cpu=200m", policy()));
+    let run = ann.execute(TestCommand::Rollout("app=requests.cpu=200m", policy()));
     let stop = async {
         tokio::time::sleep(std::time::Duration::from_secs(4)).await;
         commands.send(Command::Interrupt { signal: 2 }).unwrap();
     };
     let _ = tokio::join!(run, stop);
     assert_eq!(policies(&stage), [Value::Null; 0]);
-    let result = stage.actor("bob").act(Wish::Abort).await.unwrap();
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::Aborted { by: "bob@test".into() }));
-    assert!(result.born_with.is_empty(), "new pods get the persisted values: {:?}", result.born_with);
+    let result = stage.process("bob").execute(TestCommand::Abort).await.unwrap();
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "bob@test".into() }));
+    assert!(result.new_pod_values.is_empty(), "new pods get the persisted values: {:?}", result.new_pod_values);
     assert_eq!(policies(&stage), before);
 }
 
 /// A user who can read but not delete policies changes nothing, and can abort the run.
 #[tokio::test(start_paused = true)]
 async fn without_delete_permission_nothing_changes() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     persisted(&stage, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     let before = policies(&stage);
-    let permission = Denied::new("delete", "admissionregistration.k8s.io", "mutatingadmissionpolicybindings", "");
+    let permission = DenyRule::new("delete", "admissionregistration.k8s.io", "mutatingadmissionpolicybindings", "");
     stage.sandbox.deny(vec![permission]);
-    let refused = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=200m", policy())).await;
-    assert!(matches!(refused, Err(kapr::engine::Failed::Engine(_))), "{refused:?}");
-    let result = stage.actor("ann").act(Wish::Abort).await.unwrap();
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::Aborted { by: "ann@test".into() }));
+    let refused = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=200m", policy())).await;
+    assert!(matches!(refused, Err(kapr::engine::RunError::Engine(_))), "{refused:?}");
+    let result = stage.process("ann").execute(TestCommand::Abort).await.unwrap();
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "ann@test".into() }));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
     assert_eq!(policies(&stage), before);
-    assert_eq!(stage.record().await.folded.persistence.map(|known| known.run), Some(1));
+    assert_eq!(stage.record().await.compacted.persistence.map(|known| known.run), Some(1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn new_pods_get_the_values_before_the_template_has_them() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let result = persisted(&stage, "150m", Persist::Pods).await;
     assert_eq!(result.conclusion, AWAITING);
-    assert!(result.born_with.is_empty());
+    assert!(result.new_pod_values.is_empty());
     let pod = stage.sandbox.view().list("pods", NAMESPACE)[0]["metadata"]["name"].as_str().unwrap().to_owned();
     let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{pod}");
     stage.sandbox.request("DELETE", &path, STRATEGIC, Bytes::new()).await.unwrap();

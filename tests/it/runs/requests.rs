@@ -4,13 +4,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kapr::core::policy::Policy;
-use kapr::core::room::Detail;
-use kapr::sandbox::{Denied, Failure, Fault, NodeConfig, Phase, SandboxConfig, Seen, Version};
+use kapr::core::room::NodeDetail;
+use kapr::sandbox::{DenyRule, Fault, LoggedRequest, NodeConfig, Phase, SandboxConfig, StatusError, Version};
 use kapr::store::Store as _;
 use rstest::rstest;
 use tokio::time::Instant;
 
-use super::stage::{Actor, NAMESPACE, Stage, WEB, Wish, policy};
+use super::stage::{NAMESPACE, RunHarness, TestCommand, TestProcess, WEB, policy};
 
 const MORE: &str = "app=requests.cpu=150m";
 
@@ -19,27 +19,27 @@ fn at_once() -> Policy {
 }
 
 /// A workload with this many pods on four nodes.
-async fn wide(pods: usize) -> Stage {
+async fn wide(pods: usize) -> RunHarness {
     let nodes = (1..=4).map(|at| NodeConfig::new(&format!("node-{at}"), "16", "16Gi")).collect();
     let config = SandboxConfig { nodes, version: Version::V1_38, ..SandboxConfig::default() };
-    Stage::with(config, &WEB.replace("replicas: 11", &format!("replicas: {pods}")), pods).await
+    RunHarness::with(config, &WEB.replace("replicas: 11", &format!("replicas: {pods}")), pods).await
 }
 
-fn one_of_many(stage: &Stage) -> Actor {
-    let ann = stage.actor("ann");
-    ann.cluster.gather_around(20);
-    ann.cluster.gather(NAMESPACE);
-    ann.store.gather(NAMESPACE);
+fn fleet_actor(stage: &RunHarness) -> TestProcess {
+    let ann = stage.process("ann");
+    ann.cluster.enable_node_informer(20);
+    ann.cluster.start_informers(NAMESPACE);
+    ann.store.start_informer(NAMESPACE);
     ann
 }
 
 fn too_many(seconds: u32) -> Fault {
-    Fault::Answer(
-        Failure::new(429, "TooManyRequests", "Too many requests, please try again later.").retry_after(seconds),
+    Fault::Error(
+        StatusError::new(429, "TooManyRequests", "Too many requests, please try again later.").retry_after(seconds),
     )
 }
 
-fn reads(stage: &Stage, part: &str) -> usize {
+fn reads(stage: &RunHarness, part: &str) -> usize {
     stage.sandbox.requests().iter().filter(|seen| seen.method == "GET" && seen.path.contains(part)).count()
 }
 
@@ -50,7 +50,7 @@ async fn throttling_pauses_patches_and_lowers_concurrency() {
     let stage = wide(40).await;
     let patches = Arc::new(Mutex::new(Vec::<(Instant, bool)>::new()));
     let noted = Arc::clone(&patches);
-    stage.sandbox.intercept(Some(Arc::new(move |phase, seen: &Seen| {
+    stage.sandbox.intercept(Some(Arc::new(move |phase, seen: &LoggedRequest| {
         if phase != Phase::Before || !seen.path.ends_with("/resize") {
             return Fault::None;
         }
@@ -59,7 +59,7 @@ async fn throttling_pauses_patches_and_lowers_concurrency() {
         noted.push((Instant::now(), is_taken));
         if is_taken { Fault::Delay(TAKES) } else { too_many(7) }
     })));
-    assert_eq!(stage.actor("ann").act(Wish::Rollout(MORE, at_once())).await.unwrap().exit_code, 0);
+    assert_eq!(stage.process("ann").execute(TestCommand::Rollout(MORE, at_once())).await.unwrap().exit_code, 0);
     assert!(stage.all_have("150m"));
     let patches = patches.lock().unwrap();
     let (first, later): (Vec<_>, Vec<_>) = patches.iter().copied().partition(|(at, _)| *at - patches[0].0 < TAKES);
@@ -73,7 +73,7 @@ async fn a_fleet_run_does_not_poll_during_a_pause() {
     for pause in [30, 120] {
         let stage = wide(2).await;
         let policy = Policy { pause: Duration::from_secs(pause), ..at_once() };
-        assert_eq!(one_of_many(&stage).act(Wish::Rollout(MORE, policy)).await.unwrap().exit_code, 0);
+        assert_eq!(fleet_actor(&stage).execute(TestCommand::Rollout(MORE, policy)).await.unwrap().exit_code, 0);
         counts.push(["/configmaps", "/deployments", "/replicasets", "/events"].map(|part| reads(&stage, part)));
     }
     assert_eq!(counts[0], counts[1]);
@@ -82,10 +82,10 @@ async fn a_fleet_run_does_not_poll_during_a_pause() {
 #[tokio::test(start_paused = true)]
 async fn a_health_probe_is_shared_briefly_between_runs() {
     let stage = wide(1).await;
-    let ann = stage.actor("ann");
+    let ann = stage.process("ann");
     let subject = stage.subject(&ann).await;
     for round in 1..=2 {
-        futures::future::try_join_all((0..20).map(|_| ann.store.sign_of_life(&subject))).await.unwrap();
+        futures::future::try_join_all((0..20).map(|_| ann.store.probe(&subject))).await.unwrap();
         assert_eq!(reads(&stage, "/leases"), round);
         tokio::time::advance(Duration::from_secs(2)).await;
     }
@@ -104,39 +104,39 @@ async fn the_node_cache_matches_direct_reads(
     #[case] single: usize,
 ) {
     let stage = wide(8).await;
-    let many = stage.actor("ann");
-    many.cluster.gather_around(workloads);
-    let rooms = async |actor: &Actor| {
+    let many = stage.process("ann");
+    many.cluster.enable_node_informer(workloads);
+    let rooms = async |actor: &TestProcess| {
         let names = vec!["node-1".into(), "node-2".into()];
-        let mut rooms = actor.cluster.rooms.read(&stage.sandbox.client(), NAMESPACE, names, Detail::Tenants).await;
+        let mut rooms = actor.cluster.capacity.read(&stage.sandbox.client(), NAMESPACE, names, NodeDetail::Pods).await;
         for room in &mut rooms {
-            room.tenants.sort_by(|one, other| one.name.cmp(&other.name));
+            room.pods.sort_by(|one, other| one.name.cmp(&other.name));
         }
         rooms
     };
-    stage.sandbox.deny(denied.map(|(verb, what)| Denied::new(verb, "", what, "")).into_iter().collect());
+    stage.sandbox.deny(denied.map(|(verb, what)| DenyRule::new(verb, "", what, "")).into_iter().collect());
     let before = rooms(&many).await;
-    assert_eq!(before, rooms(&stage.actor("bob")).await);
+    assert_eq!(before, rooms(&stage.process("bob")).await);
     tokio::time::sleep(Duration::from_secs(15)).await;
     stage.sandbox.deny(Vec::new());
-    stage.actor("bob").act(Wish::Rollout(MORE, at_once())).await.unwrap();
+    stage.process("bob").execute(TestCommand::Rollout(MORE, at_once())).await.unwrap();
     stage.sandbox.clear_requests();
     let after = rooms(&many).await;
     assert_eq!(reads(&stage, "/nodes"), single);
     assert_ne!(after, before);
-    assert_eq!(after, rooms(&stage.actor("bob")).await);
+    assert_eq!(after, rooms(&stage.process("bob")).await);
 }
 
 /// Throttling is treated like an outage: it is no evidence against the values, and would block a rollback too.
 #[tokio::test(start_paused = true)]
 async fn throttled_time_does_not_count_toward_the_resize_timeout() {
     let stage = wide(3).await;
-    for (wish, cpu) in [(Wish::Rollout(MORE, at_once()), "150m"), (Wish::RollBack, "100m")] {
+    for (wish, cpu) in [(TestCommand::Rollout(MORE, at_once()), "150m"), (TestCommand::RollBack, "100m")] {
         let until = Instant::now() + at_once().resize_timeout * 2;
-        stage.sandbox.intercept(Some(Arc::new(move |_, seen: &Seen| {
+        stage.sandbox.intercept(Some(Arc::new(move |_, seen: &LoggedRequest| {
             if seen.path.ends_with("/resize") && Instant::now() < until { too_many(32) } else { Fault::None }
         })));
-        assert_eq!(stage.actor("ann").act(wish).await.unwrap().exit_code, 0);
+        assert_eq!(stage.process("ann").execute(wish).await.unwrap().exit_code, 0);
         assert!(stage.all_have(cpu));
     }
 }

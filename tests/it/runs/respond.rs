@@ -8,73 +8,83 @@ use jiff::Timestamp;
 use kapr::cluster::KubeLifecycle;
 use kapr::cluster::assignments::KubeAssignments;
 use kapr::cluster::connect::Connection;
-use kapr::core::eviction::duty::Ending;
-use kapr::core::eviction::duty_event::{DutyState, Event, Tally};
-use kapr::engine::respond::{Closing, Responder};
-use kapr::hook::{Ended, Hook, Job, Line};
-use kapr::sandbox::{Failure, Fault, Lifecycle, Phase, Sandbox, SandboxConfig, View};
+use kapr::core::eviction::duty::HookOutcome;
+use kapr::core::eviction::duty_event::{Event, ResponderTaskState, ResponderTotals};
+use kapr::engine::respond::{Responder, ShutdownPhase};
+use kapr::hook::{Hook, HookInput, HookLine, HookResult};
+use kapr::sandbox::{ClusterSnapshot, Fault, Lifecycle, Phase, Sandbox, SandboxConfig, StatusError};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::stage::{NAMESPACE, Stage, WEB};
+use super::stage::{NAMESPACE, RunHarness, WEB};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const FIRST: &str = "first.acme.io/x";
 const SECOND: &str = "second.acme.io/x";
 
 /// A hook that prints a line, waits, and ends with the configured outcome.
-struct Labour {
+struct FakeHook {
     takes: Duration,
-    ends: Ending,
+    ends: HookOutcome,
     /// Entries of the form `begin POD`, `end POD` or `stop POD`.
     log: Mutex<Vec<String>>,
 }
 
-impl Labour {
-    fn new(takes: Duration, ends: Ending) -> Self {
+impl FakeHook {
+    fn new(takes: Duration, ends: HookOutcome) -> Self {
         Self { takes, ends, log: Mutex::default() }
     }
 
-    fn log(&self, what: &str, job: &Job) {
+    fn log(&self, what: &str, job: &HookInput) {
         self.log.lock().unwrap().push(format!("{what} {}", job.pod.target.name));
     }
 }
 
-impl Hook for Labour {
-    async fn run(&self, job: &Job, output: mpsc::UnboundedSender<Line>, stop: oneshot::Receiver<()>) -> Ended {
+impl Hook for FakeHook {
+    async fn run(
+        &self,
+        job: &HookInput,
+        output: mpsc::UnboundedSender<HookLine>,
+        stop: oneshot::Receiver<()>,
+    ) -> HookResult {
         self.log("begin", job);
-        let _ = output.send(Line { text: "half way".to_owned(), aside: false });
+        let _ = output.send(HookLine { text: "half way".to_owned(), local_only: false });
         tokio::select! {
             () = tokio::time::sleep(self.takes) => self.log("end", job),
             _ = stop => self.log("stop", job),
         }
-        Ended { how: self.ends, message: String::new() }
+        HookResult { outcome: self.ends, message: String::new() }
     }
 }
 
-async fn stage(replicas: usize) -> Stage {
+async fn stage(replicas: usize) -> RunHarness {
     let responders = format!(
         "      evictionResponders: [{{name: {SECOND}, priority: 10000}}, {{name: {FIRST}, priority: 10001}}]\n      containers:"
     );
     let manifest =
         WEB.replace("replicas: 11", &format!("replicas: {replicas}")).replace("      containers:", &responders);
     let config = SandboxConfig { lifecycle: Lifecycle::Controllers, ..SandboxConfig::default() };
-    Stage::with(config, &manifest, replicas).await
+    RunHarness::with(config, &manifest, replicas).await
 }
 
 /// Everything that a responder emitted.
-struct Told {
-    tally: Tally,
-    turns: Vec<(DutyState, String)>,
+struct ResponderOutput {
+    tally: ResponderTotals,
+    turns: Vec<(ResponderTaskState, String)>,
     warnings: Vec<String>,
 }
 
 /// Runs a responder until shutdown.
-async fn respond(stage: &Stage, name: &str, hook: &impl Hook, closing: watch::Receiver<Closing>) -> Told {
+async fn respond(
+    stage: &RunHarness,
+    name: &str,
+    hook: &impl Hook,
+    closing: watch::Receiver<ShutdownPhase>,
+) -> ResponderOutput {
     let connection = Connection::from_client(stage.sandbox.client(), NAMESPACE);
-    let (told, warned) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+    let (reported, warned) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     let tell = |_: Timestamp, event: &Event| match event {
-        Event::Turn(turn) => told.lock().unwrap().push((turn.state, turn.message.clone())),
+        Event::Turn(turn) => reported.lock().unwrap().push((turn.state, turn.message.clone())),
         Event::Notice { message, .. } => warned.lock().unwrap().push(message.clone()),
         Event::Listening { .. } | Event::Result(_) => {}
     };
@@ -89,7 +99,7 @@ async fn respond(stage: &Stage, name: &str, hook: &impl Hook, closing: watch::Re
         context: None,
     };
     let tally = responder.respond(closing, &tell).await;
-    Told { tally, turns: told.into_inner().unwrap(), warnings: warned.into_inner().unwrap() }
+    ResponderOutput { tally, turns: reported.into_inner().unwrap(), warnings: warned.into_inner().unwrap() }
 }
 
 fn names(sandbox: &Sandbox) -> Vec<String> {
@@ -107,16 +117,16 @@ async fn request(sandbox: &Sandbox, pod: &str) {
     sandbox.apply(object).await.unwrap();
 }
 
-fn eviction<'a>(view: &'a View, pod: &str) -> &'a Value {
+fn eviction<'a>(view: &'a ClusterSnapshot, pod: &str) -> &'a Value {
     view.get("evictions", NAMESPACE, &format!("pod-1-{pod}")).unwrap_or(&Value::Null)
 }
 
-fn holds(view: &View, pod: &str, condition: &str) -> bool {
+fn holds(view: &ClusterSnapshot, pod: &str, condition: &str) -> bool {
     let conditions = eviction(view, pod)["status"]["conditions"].as_array().cloned().unwrap_or_default();
     conditions.iter().any(|c| c["type"] == condition && c["status"] == "True")
 }
 
-fn states(view: &View, pod: &str) -> Vec<String> {
+fn states(view: &ClusterSnapshot, pod: &str) -> Vec<String> {
     let targets = eviction(view, pod)["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
     targets.iter().map(|target| target["state"].as_str().unwrap_or_default().to_owned()).collect()
 }
@@ -125,27 +135,27 @@ fn states(view: &View, pod: &str) -> Vec<String> {
 async fn two_responders_run_in_order() {
     let stage = stage(2).await;
     let pod = names(&stage.sandbox).remove(0);
-    let (close, closing) = watch::channel(Closing::Open);
-    let (one, two) = (Labour::new(30 * MINUTE, Ending::Done), Labour::new(MINUTE, Ending::Declined));
+    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let (one, two) = (FakeHook::new(30 * MINUTE, HookOutcome::Done), FakeHook::new(MINUTE, HookOutcome::Declined));
     let story = async {
         request(&stage.sandbox, &pod).await;
-        let first = |view: &View| states(view, &pod) == ["Completed", "Active", "Inactive"];
+        let first = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
         stage.sandbox.wait_until(31 * MINUTE, first).await.expect("more than 20 minutes, with heartbeats");
         assert!(two.log.lock().unwrap().iter().all(|line| line.starts_with("begin")));
-        let left = |view: &View| holds(view, &pod, "TargetEvicted");
+        let left = |view: &ClusterSnapshot| holds(view, &pod, "TargetEvicted");
         let view = stage.sandbox.wait_until(5 * MINUTE, left).await.expect("the evictor comes last");
         assert_eq!(states(&view, &pod), ["Completed"; 3]);
-        close.send(Closing::Finishing).unwrap();
+        close.send(ShutdownPhase::Draining).unwrap();
     };
     let (first, second, ()) = tokio::join!(
         respond(&stage, FIRST, &one, closing.clone()),
         respond(&stage, SECOND, &two, closing.clone()),
         story
     );
-    assert_eq!((first.tally.done, first.tally.left, first.warnings), (1, Vec::new(), Vec::new()));
-    assert_eq!((second.tally.declined, second.tally.left, second.warnings), (1, Vec::new(), Vec::new()));
-    let reported: Vec<DutyState> = first.turns.iter().map(|(state, _)| *state).collect();
-    assert_eq!(reported, [DutyState::Begun, DutyState::Working, DutyState::Done]);
+    assert_eq!((first.tally.done, first.tally.unfinished, first.warnings), (1, Vec::new(), Vec::new()));
+    assert_eq!((second.tally.declined, second.tally.unfinished, second.warnings), (1, Vec::new(), Vec::new()));
+    let reported: Vec<ResponderTaskState> = first.turns.iter().map(|(state, _)| *state).collect();
+    assert_eq!(reported, [ResponderTaskState::Started, ResponderTaskState::Working, ResponderTaskState::Done]);
     assert!(!names(&stage.sandbox).contains(&pod));
     let refused: Vec<_> =
         stage.sandbox.requests().into_iter().filter(|seen| matches!(seen.status, 409 | 422)).collect();
@@ -156,11 +166,11 @@ async fn two_responders_run_in_order() {
 async fn a_withdrawal_stops_the_hook() {
     let stage = stage(1).await;
     let pod = names(&stage.sandbox).remove(0);
-    let (close, closing) = watch::channel(Closing::Open);
-    let hook = Labour::new(30 * MINUTE, Ending::Done);
+    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let hook = FakeHook::new(30 * MINUTE, HookOutcome::Done);
     let story = async {
         request(&stage.sandbox, &pod).await;
-        let half = |view: &View| eviction(view, &pod)["status"]["responders"][0]["message"] == "half way";
+        let half = |view: &ClusterSnapshot| eviction(view, &pod)["status"]["responders"][0]["message"] == "half way";
         stage.sandbox.wait_until(MINUTE, half).await.expect("the line is in the status");
         let path = format!("/apis/lifecycle.k8s.io/v1alpha1/namespaces/{NAMESPACE}/evictionrequests/{pod}");
         let body = json!({"spec": {"intent": "Withdrawn"}}).to_string();
@@ -169,10 +179,10 @@ async fn a_withdrawal_stops_the_hook() {
         while hook.log.lock().unwrap().len() < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        close.send(Closing::Finishing).unwrap();
+        close.send(ShutdownPhase::Draining).unwrap();
     };
-    let (Told { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &hook, closing), story);
-    assert_eq!((tally.stopped, tally.left), (1, Vec::new()));
+    let (ResponderOutput { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &hook, closing), story);
+    assert_eq!((tally.stopped, tally.unfinished), (1, Vec::new()));
     assert_eq!(*hook.log.lock().unwrap(), [format!("begin {pod}"), format!("stop {pod}")]);
     assert!(names(&stage.sandbox).contains(&pod), "it stays");
 }
@@ -182,25 +192,25 @@ async fn a_new_process_continues_after_shutdown() {
     let stage = stage(1).await;
     let pod = names(&stage.sandbox).remove(0);
     request(&stage.sandbox, &pod).await;
-    let (close, closing) = watch::channel(Closing::Open);
-    let slow = Labour::new(30 * MINUTE, Ending::Done);
+    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let slow = FakeHook::new(30 * MINUTE, HookOutcome::Done);
     let stop = async {
         while slow.log.lock().unwrap().is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        close.send(Closing::Stopping).unwrap();
+        close.send(ShutdownPhase::Stopping).unwrap();
     };
-    let (Told { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &slow, closing), stop);
-    assert_eq!(tally.left, [format!("{NAMESPACE}/{pod}")]);
-    let (close, closing) = watch::channel(Closing::Open);
-    let quick = Labour::new(MINUTE, Ending::Done);
+    let (ResponderOutput { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &slow, closing), stop);
+    assert_eq!(tally.unfinished, [format!("{NAMESPACE}/{pod}")]);
+    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let quick = FakeHook::new(MINUTE, HookOutcome::Done);
     let next = async {
-        let over = |view: &View| states(view, &pod) == ["Completed", "Active", "Inactive"];
+        let over = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
         stage.sandbox.wait_until(2 * MINUTE, over).await.expect("restarted and completed");
-        close.send(Closing::Finishing).unwrap();
+        close.send(ShutdownPhase::Draining).unwrap();
     };
-    let (Told { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &quick, closing), next);
-    assert_eq!((tally.done, tally.left), (1, Vec::new()));
+    let (ResponderOutput { tally, .. }, ()) = tokio::join!(respond(&stage, FIRST, &quick, closing), next);
+    assert_eq!((tally.done, tally.unfinished), (1, Vec::new()));
 }
 
 /// Reports alternately get a 503 or lose their response. Completion is still recorded.
@@ -218,7 +228,7 @@ async fn failed_reports_are_retried() {
             (_, TROUBLES..) => Fault::None,
             (Phase::Before, number) if number % 2 == 0 => {
                 count.fetch_add(1, Ordering::Relaxed);
-                Fault::Answer(Failure::new(503, "ServiceUnavailable", "later"))
+                Fault::Error(StatusError::new(503, "ServiceUnavailable", "later"))
             }
             (Phase::Before, _) => Fault::None,
             (Phase::After(_), _) => {
@@ -228,15 +238,15 @@ async fn failed_reports_are_retried() {
         }
     })));
     request(&stage.sandbox, &pod).await;
-    let (close, closing) = watch::channel(Closing::Open);
-    let hook = Labour::new(Duration::from_secs(2), Ending::Done);
+    let (close, closing) = watch::channel(ShutdownPhase::Running);
+    let hook = FakeHook::new(Duration::from_secs(2), HookOutcome::Done);
     let story = async {
-        let over = |view: &View| states(view, &pod) == ["Completed", "Active", "Inactive"];
+        let over = |view: &ClusterSnapshot| states(view, &pod) == ["Completed", "Active", "Inactive"];
         stage.sandbox.wait_until(5 * MINUTE, over).await.expect("completion is recorded");
-        close.send(Closing::Finishing).unwrap();
+        close.send(ShutdownPhase::Draining).unwrap();
     };
-    let (told, ()) = tokio::join!(respond(&stage, FIRST, &hook, closing), story);
-    assert_eq!((told.tally.done, told.tally.left), (1, Vec::new()));
-    assert_eq!(told.warnings.len(), TROUBLES, "{:?}", told.warnings);
+    let (reported, ()) = tokio::join!(respond(&stage, FIRST, &hook, closing), story);
+    assert_eq!((reported.tally.done, reported.tally.unfinished), (1, Vec::new()));
+    assert_eq!(reported.warnings.len(), TROUBLES, "{:?}", reported.warnings);
     assert_eq!(hook.log.lock().unwrap().len(), 2, "begun once");
 }

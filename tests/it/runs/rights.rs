@@ -5,23 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kapr::cluster::Cluster as _;
-use kapr::cluster::rights::{Purpose, rights_for};
+use kapr::cluster::rights::{RbacFeature, permissions_for};
 use kapr::core::exit::Exit;
 use kapr::core::policy::Policy;
 use kapr::core::rollout::event::PodState;
-use kapr::core::rollout::outcome::{Conclusion, Ending, RunResult, Stop};
-use kapr::sandbox::{Denied, Failure, Fault, Phase, SandboxConfig, Seen};
+use kapr::core::rollout::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::sandbox::{DenyRule, Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use rstest::rstest;
 
-use super::stage::{NAMESPACE, Stage, Wish, policy, web};
+use super::stage::{NAMESPACE, RunHarness, TestCommand, policy, web};
 
 const LEASES: &str = "coordination.k8s.io";
 
 /// Starts a rollout and revokes the permissions once the first pod is at target.
-async fn lose(stage: &Stage, denied: Vec<Denied>) -> RunResult {
+async fn run_and_revoke(stage: &RunHarness, denied: Vec<DenyRule>) -> RunResult {
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
-        let changed = |view: &kapr::sandbox::View| {
+        let changed = |view: &kapr::sandbox::ClusterSnapshot| {
             view.list("pods", NAMESPACE)
                 .iter()
                 .any(|pod| pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"] == "150m")
@@ -33,7 +33,7 @@ async fn lose(stage: &Stage, denied: Vec<Denied>) -> RunResult {
     });
     let mut policy = policy();
     policy.pause = Duration::from_mins(6);
-    stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy)).await.unwrap()
+    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy)).await.unwrap()
 }
 
 #[rstest]
@@ -50,12 +50,14 @@ async fn a_revoked_permission_stops_the_run_resumably(
     #[case] denied: &[(&str, &str, &str, &str)],
     #[case] names: &str,
 ) {
-    let stage = Stage::eleven().await;
-    let denied = denied.iter().map(|(verb, group, resource, sub)| Denied::new(verb, group, resource, sub)).collect();
-    let result = lose(&stage, denied).await;
-    let Conclusion::Stopped(Stop::Refused { message }) = &result.conclusion else { panic!("{:?}", result.conclusion) };
+    let stage = RunHarness::with_eleven_pods().await;
+    let denied = denied.iter().map(|(verb, group, resource, sub)| DenyRule::new(verb, group, resource, sub)).collect();
+    let result = run_and_revoke(&stage, denied).await;
+    let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else {
+        panic!("{:?}", result.conclusion)
+    };
     assert!(message.contains(names) && message.contains("sandbox"), "{message}");
-    assert_eq!(result.exit_code, Exit::RefusedBefore.code());
+    assert_eq!(result.exit_code, Exit::Refused.code());
     assert!(result.next.iter().any(|next| next.contains("resume")), "{:?}", result.next);
 
     stage.sandbox.deny(Vec::new());
@@ -63,26 +65,26 @@ async fn a_revoked_permission_stops_the_run_resumably(
     let run = record.active().expect("the run is not over");
     // Every changed pod was recorded first.
     let changed = stage.cpus().iter().filter(|(asked, _)| asked != "100m").count();
-    assert!(changed >= 1 && changed <= run.intents.len(), "{changed} of {}", run.intents.len());
-    assert!(record.folded.denied.is_empty(), "nothing was found out about the revision");
+    assert!(changed >= 1 && changed <= run.pods.len(), "{changed} of {}", run.pods.len());
+    assert!(record.compacted.denied.is_empty(), "nothing was found out about the revision");
 
-    let resumed = stage.actor("bob").act(Wish::Resume).await.unwrap();
-    assert_eq!(resumed.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    let resumed = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+    assert_eq!(resumed.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
     assert!(stage.lease_is_free());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_revoked_permission_stops_a_rollback_resumably() {
-    let stage = Stage::eleven().await;
-    stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    stage.sandbox.deny(vec![Denied::new("patch", "", "pods", "resize")]);
-    let stopped = stage.actor("ann").act(Wish::RollBack).await.unwrap();
-    assert!(matches!(stopped.conclusion, Conclusion::Stopped(Stop::Refused { .. })), "{:?}", stopped.conclusion);
+    let stage = RunHarness::with_eleven_pods().await;
+    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    stage.sandbox.deny(vec![DenyRule::new("patch", "", "pods", "resize")]);
+    let stopped = stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    assert!(matches!(stopped.conclusion, Conclusion::Stopped(StopReason::Refused { .. })), "{:?}", stopped.conclusion);
     assert!(stage.all_have("150m"));
     stage.sandbox.deny(Vec::new());
-    let back = stage.actor("bob").act(Wish::Resume).await.unwrap();
-    assert!(matches!(back.conclusion, Conclusion::Ended(Ending::RolledBack { .. })), "{:?}", back.conclusion);
+    let back = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+    assert!(matches!(back.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{:?}", back.conclusion);
     assert!(stage.all_have("100m"));
 }
 
@@ -92,22 +94,22 @@ async fn no_pod_restarts_against_budgets_that_cannot_be_read() {
         "image: kapr.test/busybox:1",
         "image: a\n        resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]",
     );
-    let stage = Stage::with(SandboxConfig::default(), &manifest, 11).await;
-    stage.sandbox.deny(vec![Denied::new("list", "policy", "poddisruptionbudgets", "")]);
-    let stopped = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    let Conclusion::Stopped(Stop::Refused { message }) = &stopped.conclusion else {
+    let stage = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
+    stage.sandbox.deny(vec![DenyRule::new("list", "policy", "poddisruptionbudgets", "")]);
+    let stopped = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let Conclusion::Stopped(StopReason::Refused { message }) = &stopped.conclusion else {
         panic!("{:?}", stopped.conclusion)
     };
     assert!(message.contains("would restart") && message.contains("poddisruptionbudgets"), "{message}");
     assert!(stage.all_have("100m"), "{:?}", stage.cpus());
     stage.sandbox.deny(Vec::new());
-    let resumed = stage.actor("ann").act(Wish::Resume).await.unwrap();
-    assert_eq!(resumed.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    let resumed = stage.process("ann").execute(TestCommand::Resume).await.unwrap();
+    assert_eq!(resumed.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
 
 /// A request's RBAC attributes: verb, group, and resource with subresource.
-fn asked(seen: &Seen) -> Option<(String, String, String)> {
+fn rbac_attributes(seen: &LoggedRequest) -> Option<(String, String, String)> {
     let mut parts = seen.path.trim_start_matches('/').split('/');
     let group = match parts.next()? {
         "api" => String::new(),
@@ -140,18 +142,18 @@ fn asked(seen: &Seen) -> Option<(String, String, String)> {
 
 #[tokio::test(start_paused = true)]
 async fn rbac_yaml_covers_every_request() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     stage.sandbox.clear_requests();
-    stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    stage.actor("ann").act(Wish::RollBack).await.unwrap();
-    let actor = stage.actor("ann");
-    actor.cluster().rivals(&web()).await;
-    let granted = rights_for(Purpose::Rollout);
+    stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    stage.process("ann").execute(TestCommand::RollBack).await.unwrap();
+    let actor = stage.process("ann");
+    actor.cluster().conflicting_controllers(&web()).await;
+    let granted = permissions_for(RbacFeature::Rollout);
     for seen in stage.sandbox.requests().iter().filter(|seen| !seen.user_agent.starts_with("sandbox/")) {
-        let Some((verb, group, target)) = asked(seen) else { continue };
-        let grants = granted
-            .iter()
-            .any(|right| (right.verb, right.group, right.resource_path()) == (&*verb, &*group, target.clone()));
+        let Some((verb, group, target)) = rbac_attributes(seen) else { continue };
+        let grants = granted.iter().any(|permission| {
+            (permission.verb, permission.group, permission.resource_path()) == (&*verb, &*group, target.clone())
+        });
         assert!(grants, "{verb} {target} in group {group:?} ({} {}) is not granted", seen.method, seen.path);
     }
 }
@@ -167,69 +169,73 @@ async fn a_denied_record_or_lease_write_stops_the_run_resumably(
     #[case] end: &'static str,
     #[values(400, 409, 500)] code: u16,
 ) {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
-        let changed = |view: &kapr::sandbox::View| {
+        let changed = |view: &kapr::sandbox::ClusterSnapshot| {
             let is_changed =
                 |pod: &&serde_json::Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "150m";
             view.list("pods", NAMESPACE).iter().any(is_changed)
         };
         sandbox.wait_until(Duration::from_mins(1), changed).await.unwrap();
-        sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+        sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
             let is_meant = phase == Phase::Before && seen.method != "GET" && seen.path.ends_with(end);
-            if is_meant { Fault::Answer(Failure::new(code, "", WEBHOOK)) } else { Fault::None }
+            if is_meant { Fault::Error(StatusError::new(code, "", WEBHOOK)) } else { Fault::None }
         })));
     });
     let policy = Policy { pause: Duration::from_mins(1), ..policy() };
-    let result = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy)).await.unwrap();
-    let Conclusion::Stopped(Stop::Refused { message }) = &result.conclusion else { panic!("{:?}", result.conclusion) };
+    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy)).await.unwrap();
+    let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else {
+        panic!("{:?}", result.conclusion)
+    };
     assert!(message.contains(WEBHOOK), "{message}");
-    assert_eq!(result.exit_code, Exit::RefusedBefore.code());
+    assert_eq!(result.exit_code, Exit::Refused.code());
     assert!(result.next.iter().any(|next| next.contains("resume")), "{:?}", result.next);
 
     stage.sandbox.intercept(None);
-    let resumed = stage.actor("bob").act(Wish::Resume).await.unwrap();
-    assert_eq!(resumed.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
+    let resumed = stage.process("bob").execute(TestCommand::Resume).await.unwrap();
+    assert_eq!(resumed.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(stage.all_have("150m"), "{:?}", stage.cpus());
 }
 
 /// A webhook is briefly unavailable, as during its own update. The run waits and names it.
 #[tokio::test(start_paused = true)]
 async fn a_webhook_that_does_not_answer_is_waited_for() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let words = "Internal error occurred: failed calling webhook \"team.example.com\": connection refused";
     let sandbox = stage.sandbox.clone();
     tokio::spawn(async move {
-        let changed = |view: &kapr::sandbox::View| !view.list("configmaps", NAMESPACE).is_empty();
+        let changed = |view: &kapr::sandbox::ClusterSnapshot| !view.list("configmaps", NAMESPACE).is_empty();
         sandbox.wait_until(Duration::from_mins(1), changed).await.unwrap();
-        sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+        sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
             let is_meant = phase == Phase::Before && seen.is_write() && !seen.user_agent.starts_with("sandbox/");
-            if is_meant { Fault::Answer(Failure::new(500, "InternalError", words)) } else { Fault::None }
+            if is_meant { Fault::Error(StatusError::new(500, "InternalError", words)) } else { Fault::None }
         })));
         tokio::time::sleep(Duration::from_secs(40)).await;
         sandbox.intercept(None);
     });
-    let actor = stage.actor("ann");
-    let result = actor.act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    assert_eq!(result.conclusion, Conclusion::Ended(Ending::ValidatedWithoutPersistence));
-    let told =
-        actor.told().iter().any(|event| event["kind"] == "Waiting" && event.to_string().contains("team.example.com"));
-    assert!(told, "{:#?}", actor.told());
+    let actor = stage.process("ann");
+    let result = actor.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+    let reported = actor
+        .events_json()
+        .iter()
+        .any(|event| event["kind"] == "Waiting" && event.to_string().contains("team.example.com"));
+    assert!(reported, "{:#?}", actor.events_json());
 }
 
 /// The rollback is denied too, so each affected pod is listed with the webhook's message.
 #[tokio::test(start_paused = true)]
 async fn denied_resizes_end_the_run_with_the_webhook_message() {
-    let stage = Stage::eleven().await;
+    let stage = RunHarness::with_eleven_pods().await;
     let count = std::sync::atomic::AtomicUsize::new(0);
-    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &Seen| {
+    stage.sandbox.intercept(Some(Arc::new(move |phase: Phase, seen: &LoggedRequest| {
         let is_meant = phase == Phase::Before && seen.is_write() && seen.path.ends_with("/resize");
         let is_late = is_meant && count.fetch_add(1, std::sync::atomic::Ordering::Relaxed) >= 3;
-        if is_late { Fault::Answer(Failure::new(429, "", WEBHOOK)) } else { Fault::None }
+        if is_late { Fault::Error(StatusError::new(429, "", WEBHOOK)) } else { Fault::None }
     })));
-    let result = stage.actor("ann").act(Wish::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    let Conclusion::Ended(Ending::RollbackIncomplete { cause }) = &result.conclusion else {
+    let result = stage.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let Conclusion::Ended(RunOutcome::RollbackIncomplete { cause }) = &result.conclusion else {
         panic!("{:?}", result.conclusion)
     };
     assert!(cause.to_string().contains(WEBHOOK), "{cause}");

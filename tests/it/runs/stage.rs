@@ -8,7 +8,7 @@ use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::{Cluster as _, KubeCluster, KubeLifecycle, connect::Connection};
 use kapr::core::adopt::fit;
 use kapr::core::adopt::request::AdoptRequest;
-use kapr::core::analysis::gate::Server;
+use kapr::core::analysis::gate::ServerTiming;
 use kapr::core::before::first_entries;
 use kapr::core::control::ControlAction;
 use kapr::core::journal::{Entry, Record, RunStarted};
@@ -20,20 +20,20 @@ use kapr::core::rollout::observation::Command;
 use kapr::core::rollout::outcome::RunResult;
 use kapr::core::status::Status;
 use kapr::core::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use kapr::engine::evict::Leavers;
-use kapr::engine::{Decide, Door, Failed, Holder, Intention, Operator, Reader};
+use kapr::engine::evict::EvictionTasks;
+use kapr::engine::{DeployGate, FirstEntriesFn, ProcessIdentity, RunError, RunRequest, Runner, StatusReader};
 use kapr::sandbox::{Sandbox, SandboxConfig};
 use kapr::source::set;
-use kapr::store::{Claim, KubeStore, Store as _, Subject};
+use kapr::store::{KubeStore, LeaseClaim, RecordOwner, Store as _};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use crate::metrics::Inside;
+use crate::metrics::SandboxTransport;
 
 pub const NAMESPACE: &str = "shop";
 
 /// A sandbox with a Deployment `web`.
-pub struct Stage {
+pub struct RunHarness {
     pub sandbox: Sandbox,
     pub clock: TokioClock,
     /// The minor version that it simulates.
@@ -41,23 +41,23 @@ pub struct Stage {
 }
 
 /// One simulated kapr process.
-pub struct Actor {
+pub struct TestProcess {
     pub cluster: KubeCluster,
     pub store: KubeStore,
-    pub holder: Holder,
+    pub holder: ProcessIdentity,
     clock: Arc<dyn Clock>,
     server_minor: u32,
     pub commands: mpsc::UnboundedSender<Command>,
     prometheus: Option<kapr::metrics::Prometheus>,
-    leavers: Leavers<KubeLifecycle>,
-    pub door: Door,
+    evictor: EvictionTasks<KubeLifecycle>,
+    pub deploy_gate: DeployGate,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
     pub events: Arc<Mutex<Vec<(Timestamp, Event)>>>,
 }
 
 /// The command that a process executes.
 #[expect(clippy::large_enum_variant, reason = "only one per process")]
-pub enum Wish<'a> {
+pub enum TestCommand<'a> {
     /// `rollout --set …`
     Rollout(&'a str, Policy),
     Adopt(AdoptRequest),
@@ -100,7 +100,7 @@ pub fn policy() -> Policy {
     }
 }
 
-impl Stage {
+impl RunHarness {
     pub async fn with(config: SandboxConfig, manifest: &str, ready: usize) -> Self {
         let minor = config.version.minor;
         let start: Timestamp = "2026-12-01T08:00:00Z".parse().unwrap();
@@ -115,18 +115,18 @@ impl Stage {
     }
 
     /// 11 ready pods of the Deployment `web`.
-    pub async fn eleven() -> Self {
+    pub async fn with_eleven_pods() -> Self {
         Self::with(SandboxConfig::default(), WEB, 11).await
     }
 
-    pub fn actor(&self, name: &str) -> Actor {
-        self.actor_with_clock(name, self.clock)
+    pub fn process(&self, name: &str) -> TestProcess {
+        self.process_with_clock(name, self.clock)
     }
 
     /// A process with its own wall clock.
-    pub fn actor_with_clock(&self, name: &str, clock: impl Clock + 'static) -> Actor {
-        let actor = Actor::over(&Connection::from_client(self.sandbox.client(), NAMESPACE), name, clock);
-        Actor { prometheus: Some(Inside::prometheus(&self.sandbox)), server_minor: self.minor, ..actor }
+    pub fn process_with_clock(&self, name: &str, clock: impl Clock + 'static) -> TestProcess {
+        let actor = TestProcess::over(&Connection::from_client(self.sandbox.client(), NAMESPACE), name, clock);
+        TestProcess { prometheus: Some(SandboxTransport::prometheus(&self.sandbox)), server_minor: self.minor, ..actor }
     }
 
     /// The spec and status `requests.cpu` of each pod, sorted.
@@ -163,16 +163,16 @@ impl Stage {
 
     /// Leaves the lease held, as a crashed process would.
     pub async fn hold_lease(&self, holder: &str) {
-        let actor = self.actor("reader");
+        let actor = self.process("reader");
         let subject = self.subject(&actor).await;
         let lease = actor.store.read_lease(&subject).await.unwrap();
-        let claim = lease.as_ref().map_or(Claim::New, |lease| Claim::Taken(&lease.version));
-        actor.store.hold_lease(&subject, claim, holder).await.unwrap();
+        let claim = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
+        actor.store.acquire_lease(&subject, claim, holder).await.unwrap();
     }
 
-    pub async fn subject(&self, actor: &Actor) -> Subject {
+    pub async fn subject(&self, actor: &TestProcess) -> RecordOwner {
         let workload = actor.cluster.workload(&web()).await.unwrap().expect("the workload is there");
-        Subject { workload: web(), uid: workload.uid }
+        RecordOwner { workload: web(), uid: workload.uid }
     }
 
     pub fn clock_now(&self) -> Timestamp {
@@ -181,17 +181,17 @@ impl Stage {
 
     /// The record as a new process reads it.
     pub async fn record(&self) -> Record {
-        let actor = self.actor("reader");
+        let actor = self.process("reader");
         let subject = self.subject(&actor).await;
         actor.store.read(&subject).await.unwrap().record
     }
 
     /// What `status` shows.
     pub async fn status(&self) -> Status {
-        let Actor { cluster, store, clock, server_minor, .. } = &self.actor("reader");
+        let TestProcess { cluster, store, clock, server_minor, .. } = &self.process("reader");
         let workload = cluster.workload(&web()).await.unwrap().expect("the workload is there");
-        let reader = Reader { cluster, store, clock: &**clock, server_minor: *server_minor };
-        reader.glance(&workload).await.unwrap()
+        let reader = StatusReader { cluster, store, clock: &**clock, server_minor: *server_minor };
+        reader.get(&workload).await.unwrap()
     }
 }
 
@@ -204,7 +204,7 @@ pub fn recommendation(values: &str) -> Recommendation {
     Recommendation::new(web(), containers).unwrap()
 }
 
-impl Actor {
+impl TestProcess {
     pub fn over(connection: &Connection, name: &str, clock: impl Clock + 'static) -> Self {
         let clock: Arc<dyn Clock> = Arc::new(clock);
         let (commands, receiver) = mpsc::unbounded_channel();
@@ -212,18 +212,18 @@ impl Actor {
             // Told apart in the request log by the field manager.
             cluster: KubeCluster::new(connection, name),
             store: KubeStore::new(connection, name),
-            holder: Holder::new(name, "test"),
+            holder: ProcessIdentity::new(name, "test"),
             clock: Arc::clone(&clock),
             server_minor: 37,
             commands,
             prometheus: None,
-            door: Door::default(),
-            leavers: Leavers {
+            deploy_gate: DeployGate::default(),
+            evictor: EvictionTasks {
                 lifecycle: KubeLifecycle::new(connection, name),
                 clock,
                 namespace: NAMESPACE.to_owned(),
                 operator: format!("{name}@test"),
-                tell: Arc::new(|_, _| {}),
+                on_event: Arc::new(|_, _| {}),
                 tasks: Mutex::default(),
             },
             receiver: Mutex::new(Some(receiver)),
@@ -236,48 +236,48 @@ impl Actor {
     }
 
     /// Executes the command as the CLI does after confirmation.
-    pub async fn act(&self, wish: Wish<'_>) -> Result<RunResult, Failed<String>> {
-        let workload = self.cluster.workload(&web()).await.map_err(|error| Failed::Engine(error.into()))?;
+    pub async fn execute(&self, wish: TestCommand<'_>) -> Result<RunResult, RunError<String>> {
+        let workload = self.cluster.workload(&web()).await.map_err(|error| RunError::Engine(error.into()))?;
         let workload = workload.expect("the workload is there");
         let (uid, eligible) = (workload.uid.clone(), usize::try_from(workload.replicas).unwrap());
-        let mut first = None;
+        let mut initial_command = None;
         let (wish, supersede) = match wish {
-            Wish::TakeOver(wish) => {
-                let subject = Subject { workload: web(), uid: uid.clone() };
+            TestCommand::TakeOver(wish) => {
+                let subject = RecordOwner { workload: web(), uid: uid.clone() };
                 let record = self.store.read(&subject).await.unwrap().record;
                 (*wish, Some(record.run.expect("there is a run to take over").started.revision))
             }
             wish => (wish, None),
         };
         // Preflight would have read the record.
-        let known = match &wish {
-            Wish::Rollout(..) => self.store.read(&Subject { workload: web(), uid: uid.clone() }).await.ok(),
+        let cached_record = match &wish {
+            TestCommand::Rollout(..) => self.store.read(&RecordOwner { workload: web(), uid: uid.clone() }).await.ok(),
             _ => None,
         };
         let by = self.holder.operator.as_str();
-        let mut control = |action: ControlAction| -> Decide<'_, String> {
-            first = action.command(by);
+        let mut control = |action: ControlAction| -> FirstEntriesFn<'_, String> {
+            initial_command = action.command(by);
             Box::new(move |record, _| {
                 let entries = action.select(record, false).and_then(|(_, intent)| intent.first_entries(record, by));
                 entries.map_err(|error| format!("{error:?}"))
             })
         };
-        let decide: Decide<'_, String> = match wish {
-            Wish::Rollout(values, policy) => {
+        let decide: FirstEntriesFn<'_, String> = match wish {
+            TestCommand::Rollout(values, policy) => {
                 let recommendation = recommendation(values);
                 Box::new(move |record, _| start(record, &recommendation, policy.clone(), &uid, eligible))
             }
-            Wish::Adopt(request) => adopt(request, workload.clone()),
-            Wish::Resume => control(ControlAction::Resume),
-            Wish::RollBack => control(ControlAction::RollBack),
-            Wish::Abort => control(ControlAction::Abort),
-            Wish::TakeOver(_) => unreachable!("taken apart above"),
+            TestCommand::Adopt(request) => adopt(request, workload.clone()),
+            TestCommand::Resume => control(ControlAction::Resume),
+            TestCommand::RollBack => control(ControlAction::RollBack),
+            TestCommand::Abort => control(ControlAction::Abort),
+            TestCommand::TakeOver(_) => unreachable!("taken apart above"),
         };
-        let operator = Operator {
+        let operator = Runner {
             metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
-            door: &self.door,
-            traffic: None,
-            evicts: Some(&self.leavers),
+            deploy_gate: &self.deploy_gate,
+            in_flight: None,
+            evictor: Some(&self.evictor),
             cluster: &self.cluster,
             store: &self.store,
             clock: &*self.clock,
@@ -286,15 +286,23 @@ impl Actor {
             context: None,
         };
         let commands = self.receiver.lock().unwrap().take().expect("an actor acts once");
-        let intention =
-            Intention { workload, read_at: None, known, decide, first, commands, deadline: None, supersede };
+        let intention = RunRequest {
+            workload,
+            read_at: None,
+            cached_record,
+            decide,
+            initial_command,
+            commands,
+            deadline: None,
+            supersede,
+        };
         let events = self.events.clone();
         let mut report = move |at: Timestamp, event: &Event| events.lock().unwrap().push((at, event.clone()));
-        Box::pin(operator.operate(intention, &mut report)).await
+        Box::pin(operator.run(intention, &mut report)).await
     }
 
     /// The events so far, as JSON.
-    pub fn told(&self) -> Vec<Value> {
+    pub fn events_json(&self) -> Vec<Value> {
         self.events.lock().unwrap().iter().map(|(_, event)| serde_json::to_value(event).unwrap()).collect()
     }
 }
@@ -307,28 +315,28 @@ fn start(
     eligible: usize,
 ) -> Result<Vec<Entry>, String> {
     // Preflight would have measured these.
-    let server = Server { interval: Duration::from_secs(15), skew: Duration::ZERO };
+    let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
     let start = RunStarted {
         run: 0,
         revision: Revision::of(recommendation),
         workload_uid: uid.to_owned(),
         target: recommendation.containers().clone(),
-        metrics: policy.analysis.is_on().then_some(server),
+        metrics: policy.analysis.is_enabled().then_some(server),
         policy,
         eligible,
         reason: None,
         origin: "--set".to_owned(),
         supersedes: None,
         history: Vec::new(),
-        whole_pods: false,
-        program: "test".to_owned(),
+        has_pod_level_resources: false,
+        version: "test".to_owned(),
     };
-    first_entries(record, &web(), &start).map_err(|objection| objection.to_string())
+    first_entries(record, &web(), &start).map_err(|error| error.to_string())
 }
 
-fn adopt(request: AdoptRequest, workload: WorkloadView) -> Decide<'static, String> {
+fn adopt(request: AdoptRequest, workload: WorkloadView) -> FirstEntriesFn<'static, String> {
     Box::new(move |record, _| {
-        let validated = fit::proven(record, &web()).map_err(|objection| objection.to_string())?;
+        let validated = fit::adoptable_values(record, &web()).map_err(|error| error.to_string())?;
         let is_in_template = workload.new_pods_have(&validated.target);
         Ok(request.entries(record, validated, is_in_template))
     })

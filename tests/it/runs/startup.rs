@@ -15,35 +15,35 @@ use kapr::sandbox::{Behaviour, SandboxConfig};
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::crashes::{Moment, first};
-use super::stage::{NAMESPACE, Stage, WEB, Wish, policy, recommendation};
+use super::crashes::{CrashPoint, run_until_crash};
+use super::stage::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation};
 
 const HARMLESS: &str = "app=limits.memory=110Mi";
 const TOO_LOW: &str = "app=limits.memory=80Mi";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 
-async fn cluster() -> Stage {
+async fn cluster() -> RunHarness {
     let behaviour = Behaviour { startup_memory: Some(100 << 20), startup_cpu: Some(200), ..Behaviour::default() };
     let manifest = WEB.replace("replicas: 11", "replicas: 2").replace("limits: {", "limits: {cpu: 500m, ");
-    Stage::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 2).await
+    RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 2).await
 }
 
-fn rollout(values: &str, mode: StartupMode) -> Wish<'_> {
-    Wish::Rollout(
+fn rollout(values: &str, mode: StartupMode) -> TestCommand<'_> {
+    TestCommand::Rollout(
         values,
         Policy { steps: "100%".parse().unwrap(), persist: Persist::Adopt, verify_startup: Some(mode), ..policy() },
     )
 }
 
-fn adopt(verify_startup: Option<StartupMode>) -> Wish<'static> {
-    Wish::Adopt(AdoptRequest { verify_startup, ..AdoptRequest::default() })
+fn adopt(verify_startup: Option<StartupMode>) -> TestCommand<'static> {
+    TestCommand::Adopt(AdoptRequest { verify_startup, ..AdoptRequest::default() })
 }
 
-async fn run(stage: &Stage, wish: Wish<'_>) -> RunResult {
-    stage.actor("ann").act(wish).await.unwrap()
+async fn run(stage: &RunHarness, wish: TestCommand<'_>) -> RunResult {
+    stage.process("ann").execute(wish).await.unwrap()
 }
 
-fn uids(stage: &Stage) -> BTreeSet<String> {
+fn uids(stage: &RunHarness) -> BTreeSet<String> {
     stage.sandbox.view().list("pods", NAMESPACE).iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
 }
 
@@ -53,7 +53,7 @@ fn memory_limit(pod: &Value) -> &Value {
 
 /// The Deployment is not paused, and has exactly its two pods.
 #[track_caller]
-fn assert_limits(stage: &Stage, template: &str, pods: &str) {
+fn assert_limits(stage: &RunHarness, template: &str, pods: &str) {
     let view = stage.sandbox.view();
     let spec = &view.get("deployments", NAMESPACE, "web").unwrap()["spec"];
     assert_ne!(spec["paused"], true);
@@ -62,12 +62,12 @@ fn assert_limits(stage: &Stage, template: &str, pods: &str) {
     assert_eq!(live.map(memory_limit).collect::<Vec<_>>(), [pods, pods]);
 }
 
-async fn denials(stage: &Stage) -> usize {
-    stage.record().await.folded.denied.len()
+async fn denials(stage: &RunHarness) -> usize {
+    stage.record().await.compacted.denied.len()
 }
 
 /// Returns once the trial pod exists.
-async fn trial_pod(stage: &Stage) {
+async fn trial_pod(stage: &RunHarness) {
     stage.sandbox.wait_until(Duration::from_mins(1), |view| view.list("pods", NAMESPACE).len() == 3).await.unwrap();
 }
 
@@ -134,7 +134,7 @@ async fn adopt_checks_an_earlier_run(
 ) {
     for (values, exit, limit) in [(HARMLESS, 0, "110Mi"), (TOO_LOW, 3, "128Mi")] {
         let stage = cluster().await;
-        let unchecked = run(&stage, Wish::Rollout(values, Policy { persist, ..policy() })).await;
+        let unchecked = run(&stage, TestCommand::Rollout(values, Policy { persist, ..policy() })).await;
         assert_eq!((unchecked.exit_code, unchecked.checks.startup, unchecked.startup_untested), (0, NotChecked, true));
         assert_eq!(run(&stage, adopt(Some(mode))).await.exit_code, exit);
         assert_limits(&stage, limit, limit);
@@ -144,7 +144,7 @@ async fn adopt_checks_an_earlier_run(
 #[tokio::test(start_paused = true)]
 async fn an_inconclusive_adopt_keeps_the_run_validated() {
     let stage = cluster().await;
-    run(&stage, Wish::Rollout(HARMLESS, policy())).await;
+    run(&stage, TestCommand::Rollout(HARMLESS, policy())).await;
     stage.sandbox.behave(NAMESPACE, "web", |b| b.image_pull_fails = true);
     assert_eq!(run(&stage, adopt(Some(Pod))).await.exit_code, 11);
     assert_limits(&stage, "128Mi", "110Mi");
@@ -154,7 +154,7 @@ async fn an_inconclusive_adopt_keeps_the_run_validated() {
 #[tokio::test(start_paused = true)]
 async fn under_gitops_the_pods_are_restored_and_the_manifest_is_named() {
     let stage = cluster().await;
-    run(&stage, Wish::Rollout(TOO_LOW, policy())).await;
+    run(&stage, TestCommand::Rollout(TOO_LOW, policy())).await;
     let deliver = async {
         let paused = stage.sandbox.wait_until(Duration::from_mins(1), |view| {
             view.get("deployments", NAMESPACE, "web").unwrap()["spec"]["paused"] == true
@@ -173,7 +173,7 @@ async fn under_gitops_the_pods_are_restored_and_the_manifest_is_named() {
         verify_startup: Some(Replace),
         allow_unhealthy: false,
     };
-    let (result, ()) = tokio::join!(run(&stage, Wish::Adopt(request)), deliver);
+    let (result, ()) = tokio::join!(run(&stage, TestCommand::Adopt(request)), deliver);
     assert_eq!(result.exit_code, 3, "{result:?}");
     assert_eq!(result.revert_manifest_to, *recommendation("app=limits.memory=128Mi").containers());
     assert_limits(&stage, "80Mi", "128Mi");
@@ -183,22 +183,22 @@ async fn under_gitops_the_pods_are_restored_and_the_manifest_is_named() {
 #[tokio::test(start_paused = true)]
 async fn an_interrupt_deletes_the_trial_pod() {
     let stage = cluster().await;
-    let ann = stage.actor("ann");
+    let ann = stage.process("ann");
     let interrupt = async {
         trial_pod(&stage).await;
         ann.commands.send(Command::Interrupt { signal: 2 }).unwrap();
     };
-    let (result, ()) = tokio::join!(ann.act(rollout(HARMLESS, Pod)), interrupt);
+    let (result, ()) = tokio::join!(ann.execute(rollout(HARMLESS, Pod)), interrupt);
     assert_eq!(result.unwrap().exit_code, 130);
     assert_limits(&stage, "128Mi", "128Mi");
 }
 
 #[rstest]
-#[case::resume(Wish::Resume, "110Mi")]
-#[case::abort(Wish::Abort, "128Mi")]
-#[case::supersede(Wish::Rollout("app=requests.cpu=150m", policy()), "128Mi")]
+#[case::resume(TestCommand::Resume, "110Mi")]
+#[case::abort(TestCommand::Abort, "128Mi")]
+#[case::supersede(TestCommand::Rollout("app=requests.cpu=150m", policy()), "128Mi")]
 #[tokio::test(start_paused = true)]
-async fn an_orphaned_trial_pod_stops_and_is_cleaned_up(#[case] next: Wish<'static>, #[case] limit: &str) {
+async fn an_orphaned_trial_pod_stops_and_is_cleaned_up(#[case] next: TestCommand<'static>, #[case] limit: &str) {
     let stage = cluster().await;
     tokio::select! {
         result = run(&stage, rollout(HARMLESS, Pod)) => panic!("{result:?}"),
@@ -209,7 +209,7 @@ async fn an_orphaned_trial_pod_stops_and_is_cleaned_up(#[case] next: Wish<'stati
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["reason"] == "DeadlineExceeded")
     });
     stopped.await.unwrap();
-    assert_eq!(stage.actor("bob").act(next).await.unwrap().exit_code, 0);
+    assert_eq!(stage.process("bob").execute(next).await.unwrap().exit_code, 0);
     assert_limits(&stage, limit, limit);
 }
 
@@ -223,12 +223,12 @@ async fn killed_before_and_after_every_write(
     #[case] denied: usize,
     #[values(Pod, Replace)] mode: StartupMode,
 ) {
-    for moment in (1..).flat_map(|write| [Moment::Before(write), Moment::After(write)]) {
+    for moment in (1..).flat_map(|write| [CrashPoint::Before(write), CrashPoint::After(write)]) {
         println!("{moment:?}");
         let stage = cluster().await;
         let before = uids(&stage);
-        if first(&stage, &stage.actor("ann"), rollout(values, mode), moment).await {
-            assert!(matches!(moment, Moment::Before(10..)));
+        if run_until_crash(&stage, &stage.process("ann"), rollout(values, mode), moment).await {
+            assert!(matches!(moment, CrashPoint::Before(10..)));
             break;
         }
         let record = stage.record().await;
@@ -236,7 +236,7 @@ async fn killed_before_and_after_every_write(
             continue;
         }
         if record.active().is_some() {
-            stage.actor("bob").act(Wish::Resume).await.unwrap();
+            stage.process("bob").execute(TestCommand::Resume).await.unwrap();
         }
         assert_limits(&stage, limit, limit);
         assert_eq!((denials(&stage).await, stage.sandbox.view().ready_pods(NAMESPACE, "web")), (denied, 2));
@@ -247,7 +247,7 @@ async fn killed_before_and_after_every_write(
 #[tokio::test(start_paused = true)]
 async fn status_reports_replacements_that_crash() {
     let stage = cluster().await;
-    run(&stage, Wish::Rollout(TOO_LOW, Policy { persist: Persist::Adopt, ..policy() })).await;
+    run(&stage, TestCommand::Rollout(TOO_LOW, Policy { persist: Persist::Adopt, ..policy() })).await;
     let patch = json!({"spec": {"replicas": 3}}).to_string();
     stage.sandbox.request("PATCH", DEPLOYMENT, "application/merge-patch+json", patch.into()).await.unwrap();
     oom_kill(&stage).await;
@@ -256,7 +256,7 @@ async fn status_reports_replacements_that_crash() {
     assert_eq!(status.checks(status.record.run.as_ref().unwrap()).readiness, Failed);
 }
 
-async fn oom_kill(stage: &Stage) {
+async fn oom_kill(stage: &RunHarness) {
     let killed = stage.sandbox.wait_until(Duration::from_mins(10), |view| {
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"].to_string().contains("OOMKilled"))
     });
@@ -267,26 +267,26 @@ async fn oom_kill(stage: &Stage) {
 async fn an_oom_kill_since_the_run_blocks_adoption() {
     let stage = cluster().await;
     stage.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_mins(5)));
-    run(&stage, Wish::Rollout(HARMLESS, policy())).await;
+    run(&stage, TestCommand::Rollout(HARMLESS, policy())).await;
     oom_kill(&stage).await;
     assert_eq!(run(&stage, adopt(None)).await.exit_code, 7);
     // A later CPU change would carry the same memory limit into the template.
     assert_eq!(
-        run(&stage, Wish::Rollout("app=requests.cpu=150m", Policy { persist: Persist::Adopt, ..policy() }))
+        run(&stage, TestCommand::Rollout("app=requests.cpu=150m", Policy { persist: Persist::Adopt, ..policy() }))
             .await
             .exit_code,
         7
     );
     assert_limits(&stage, "128Mi", "110Mi");
-    run(&stage, Wish::Adopt(AdoptRequest { allow_unhealthy: true, ..AdoptRequest::default() })).await;
+    run(&stage, TestCommand::Adopt(AdoptRequest { allow_unhealthy: true, ..AdoptRequest::default() })).await;
     assert_limits(&stage, "110Mi", "110Mi");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_at_rolled_back_values_does_not_count() {
     let stage = cluster().await;
-    run(&stage, Wish::Rollout(HARMLESS, policy())).await;
+    run(&stage, TestCommand::Rollout(HARMLESS, policy())).await;
     stage.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_secs(4)));
-    assert_eq!(run(&stage, Wish::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, 3);
+    assert_eq!(run(&stage, TestCommand::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, 3);
     assert_eq!(stage.status().await.unhealthy, []);
 }

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use kapr::clock::{Clock as _, TokioClock};
 use kapr::core::policy::Policy;
-use kapr::sandbox::{Fault, Phase, SandboxConfig, Seen};
+use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig};
 
-use super::stage::{Stage, WEB, Wish, policy};
+use super::stage::{RunHarness, TestCommand, WEB, policy};
 
 /// splitmix64: the same delays in every run of the test.
-struct Dice(u64);
+struct SplitMix(u64);
 
-impl Dice {
+impl SplitMix {
     fn below(&mut self, most: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -25,9 +25,9 @@ impl Dice {
 }
 
 /// Every request takes up to 300 ms.
-fn slow(stage: &Stage, seed: u64) {
-    let dice = Mutex::new(Dice(seed));
-    stage.sandbox.intercept(Some(Arc::new(move |_: Phase, seen: &Seen| {
+fn slow(stage: &RunHarness, seed: u64) {
+    let dice = Mutex::new(SplitMix(seed));
+    stage.sandbox.intercept(Some(Arc::new(move |_: Phase, seen: &LoggedRequest| {
         if seen.user_agent.starts_with("sandbox/") {
             return Fault::None;
         }
@@ -36,7 +36,7 @@ fn slow(stage: &Stage, seed: u64) {
 }
 
 /// A short run: these tests are about fencing, not scale.
-fn wish() -> Wish<'static> {
+fn rollout_command() -> TestCommand<'static> {
     let policy = Policy {
         steps: "1,100%".parse().unwrap(),
         // Serial patches with no record write in between, so only the lease can stop the next one.
@@ -45,28 +45,28 @@ fn wish() -> Wish<'static> {
         min_ready: Duration::from_secs(1),
         ..policy()
     };
-    Wish::Rollout("app=requests.cpu=150m", policy)
+    TestCommand::Rollout("app=requests.cpu=150m", policy)
 }
 
 /// Kills Ann's process or suspends it past its lease at a random moment, while Bob takes over with a clock that is one
 /// hour off. Returns Ann's patches after Bob's first record write, and whether Bob wrote.
-async fn one(seed: u64) -> (usize, bool) {
-    let mut dice = Dice(seed);
-    let stage = Stage::with(SandboxConfig::default(), &WEB.replace("replicas: 11", "replicas: 5"), 5).await;
+async fn run_seed(seed: u64) -> (usize, bool) {
+    let mut dice = SplitMix(seed);
+    let stage = RunHarness::with(SandboxConfig::default(), &WEB.replace("replicas: 11", "replicas: 5"), 5).await;
     slow(&stage, seed);
-    let ann = stage.actor("ann");
+    let ann = stage.process("ann");
     let hour_ahead = if dice.below(2) == 0 { "2026-12-01T09:00:00Z" } else { "2026-12-01T07:00:00Z" };
     let off = TokioClock::starting_at(hour_ahead.parse().unwrap());
     let (work, stop) = (dice.below(10_000), 45_000 + dice.below(60_000));
     let killed = dice.below(3) == 0;
     let late = Duration::from_millis(dice.below(2_000));
-    let mut first = Box::pin(ann.act(wish()));
+    let mut first = Box::pin(ann.execute(rollout_command()));
     let finished = tokio::time::timeout(Duration::from_millis(work), &mut first).await.is_ok();
     let second = async {
         tokio::time::sleep(late).await;
         // Retry while Ann holds the lease, as a user would.
         for _ in 0..100 {
-            if stage.actor_with_clock("bob", off).act(wish()).await.is_ok() {
+            if stage.process_with_clock("bob", off).execute(rollout_command()).await.is_ok() {
                 break;
             }
             tokio::time::sleep(Duration::from_secs(5)).await;
@@ -86,7 +86,7 @@ async fn one(seed: u64) -> (usize, bool) {
     assert!(took.as_mins() < 10, "seed {seed}: {took:?}: a clock that is one hour off changes nothing");
     assert!(stage.all_have("150m"), "seed {seed}: {:?}", stage.cpus());
     let log = stage.sandbox.requests();
-    let by = |seen: &Seen, who: &str| seen.is_write() && seen.query.contains(&format!("fieldManager={who}"));
+    let by = |seen: &LoggedRequest, who: &str| seen.is_write() && seen.query.contains(&format!("fieldManager={who}"));
     let Some(taken) = log.iter().position(|seen| by(seen, "bob") && seen.path.contains("/configmaps")) else {
         return (0, false);
     };
@@ -95,12 +95,12 @@ async fn one(seed: u64) -> (usize, bool) {
 }
 
 /// Each seed gets its own clock, cluster and runtime.
-fn tries(seeds: Range<u64>) {
+fn run_seeds(seeds: Range<u64>) {
     let (count, mut taken) = (seeds.end - seeds.start, 0);
     let mut lost = Vec::new();
     for seed in seeds {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-        let (late, took) = runtime.block_on(one(seed));
+        let (late, took) = runtime.block_on(run_seed(seed));
         taken += u64::from(took);
         if late > 0 {
             lost.push((seed, late));
@@ -113,20 +113,20 @@ fn tries(seeds: Range<u64>) {
 
 #[test]
 fn the_old_holder_is_fenced_part_1() {
-    tries(0..100);
+    run_seeds(0..100);
 }
 
 #[test]
 fn the_old_holder_is_fenced_part_2() {
-    tries(100..200);
+    run_seeds(100..200);
 }
 
 #[test]
 fn the_old_holder_is_fenced_part_3() {
-    tries(200..300);
+    run_seeds(200..300);
 }
 
 #[test]
 fn the_old_holder_is_fenced_part_4() {
-    tries(300..400);
+    run_seeds(300..400);
 }

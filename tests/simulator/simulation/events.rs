@@ -26,7 +26,7 @@ impl Simulation {
             Action::OomKill(selector) => {
                 if let Some(name) = self.find(selector) {
                     self.checker().on_oom_kill(&name);
-                    self.sandbox.kill_for_memory(NAMESPACE, &name);
+                    self.sandbox.oom_kill(NAMESPACE, &name);
                 }
             }
             Action::ResizePod(selector, cpu) => {

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use kapr::core::control::ControlAction;
 use kapr::core::rollout::event::Event;
-use kapr::core::rollout::outcome::{Conclusion, RunResult, Stop};
-use kapr::engine::Failed;
+use kapr::core::rollout::outcome::{Conclusion, RunResult, StopReason};
+use kapr::engine::RunError;
 use kapr::sandbox::Sandbox;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -65,7 +65,7 @@ pub fn simulate(scenario: &Scenario) -> Outcome {
     })
 }
 
-type Work = Pin<Box<dyn Future<Output = Result<RunResult, Failed<String>>>>>;
+type Work = Pin<Box<dyn Future<Output = Result<RunResult, RunError<String>>>>>;
 
 struct Process {
     actor: Arc<Actor>,
@@ -268,7 +268,7 @@ impl Simulation {
         self.resume_at = Instant::now() + RESUME_DELAY;
     }
 
-    fn ended(&mut self, index: usize, result: &Result<RunResult, Failed<String>>) {
+    fn ended(&mut self, index: usize, result: &Result<RunResult, RunError<String>>) {
         let process = self.processes.remove(index);
         let name = &process.actor.name;
         self.resume_at = Instant::now() + RESUME_DELAY;
@@ -280,7 +280,8 @@ impl Simulation {
                     conclusion["cause"]["reason"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
                 let outcome = conclusion["outcome"].as_str().unwrap_or_default();
                 checker.log(format!("{name} ends with exit code {}: {outcome}{cause}", result.exit_code));
-                self.refusals += usize::from(matches!(result.conclusion, Conclusion::Stopped(Stop::Refused { .. })));
+                self.refusals +=
+                    usize::from(matches!(result.conclusion, Conclusion::Stopped(StopReason::Refused { .. })));
                 let has_ended = matches!(result.conclusion, Conclusion::Ended(_));
                 // A process that was suspended after its last write returns a result that others have built on.
                 if has_ended && checker.last_writer != process.actor.operator() {
@@ -294,9 +295,9 @@ impl Simulation {
                 checker.check_return(result, self.faults.is_api_faulty());
             }
             Err(failed) => {
-                self.refused |= matches!(failed, Failed::Declined(_)) && checker.run.is_none();
+                self.refused |= matches!(failed, RunError::Declined(_)) && checker.run.is_none();
                 self.adopt_refused |=
-                    matches!((failed, process.invocation), (Failed::Declined(_), Invocation::Adopt(_)));
+                    matches!((failed, process.invocation), (RunError::Declined(_), Invocation::Adopt(_)));
                 checker.log(format!("{name} has no result: {failed:?}"));
             }
         }
@@ -335,7 +336,7 @@ impl Simulation {
 }
 
 /// The next process to exit. Suspended processes are not polled.
-async fn next_exit(processes: &mut [Process]) -> (usize, Result<RunResult, Failed<String>>) {
+async fn next_exit(processes: &mut [Process]) -> (usize, Result<RunResult, RunError<String>>) {
     std::future::poll_fn(|context| {
         for (index, process) in processes.iter_mut().enumerate() {
             if process.suspended_until.is_some_and(|until| Instant::now() < until) {

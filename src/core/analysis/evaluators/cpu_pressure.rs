@@ -4,27 +4,27 @@
 //! compared with the control group. There are no series if the kernel or kubelet lacks PSI, or the metric is dropped.
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluator::{Evaluator, Rules};
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
 use crate::core::analysis::expected::ExpectedContainer;
-use crate::core::analysis::policy::{AnalysisPolicy, Chosen, ControlChoice};
-use crate::core::analysis::sample::{Measured, State};
-use crate::core::analysis::selector::Selector;
-use crate::core::analysis::window::{Readings, Window};
+use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use crate::core::analysis::sample::{SampleState, SampleValue};
+use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::window::{ContainerSeries, Window};
 
 pub const NAME: &str = "cpu-pressure";
 
 const WAITING: &str = "container_pressure_cpu_waiting_seconds_total";
 
 struct CpuPressure {
-    rules: Rules,
+    rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, chosen: &Chosen) -> Vec<Box<dyn Evaluator>> {
-    let rules = Rules {
-        margin: (policy.control == ControlChoice::Auto).then(|| policy.margin()),
-        least: Some(Decimal::ZERO),
-        greatest: Some(Decimal::ONE),
-        ..Rules::absolute(chosen.threshold.unwrap_or(Decimal::percent(25)), policy)
+pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+    let rules = EvaluatorRules {
+        margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
+        lower_bound: Some(Decimal::ZERO),
+        upper_bound: Some(Decimal::ONE),
+        ..EvaluatorRules::absolute(chosen.threshold.unwrap_or(Decimal::percent(25)), policy)
     };
     vec![Box::new(CpuPressure { rules })]
 }
@@ -34,11 +34,11 @@ impl Evaluator for CpuPressure {
         NAME.to_owned()
     }
 
-    fn queries(&self, selector: &Selector<'_>) -> Vec<String> {
+    fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
         selector.range(&[WAITING])
     }
 
-    fn rules(&self) -> Rules {
+    fn rules(&self) -> EvaluatorRules {
         self.rules.clone()
     }
 
@@ -46,16 +46,16 @@ impl Evaluator for CpuPressure {
         &[WAITING]
     }
 
-    fn sample(&self, container: &ExpectedContainer, readings: &Readings<'_>, window: &Window) -> State {
-        let waiting = match readings.base(WAITING, container, window, true) {
+    fn sample(&self, container: &ExpectedContainer, readings: &ContainerSeries<'_>, window: &Window) -> SampleState {
+        let waiting = match readings.primary(WAITING, container, window, true) {
             Ok(waiting) => waiting,
             Err(state) => return state,
         };
         let (part, whole) = (waiting.trace.thousandths(), waiting.trace.span_ms());
         let Some(value) = Decimal::ratio(part, whole) else {
-            return State::TooFewSamples { samples: waiting.trace.samples };
+            return SampleState::TooFewSamples { samples: waiting.trace.samples };
         };
         let value = value.min(Decimal::ONE);
-        State::Measured(Measured { part, whole, ..Measured::plain(value, waiting.trace.samples) })
+        SampleState::Measured(SampleValue { part, whole, ..SampleValue::plain(value, waiting.trace.samples) })
     }
 }

@@ -4,12 +4,12 @@
 //! active time, not wall time, so an idle container has few.
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluator::{Evaluator, Rules};
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
 use crate::core::analysis::expected::{CpuLimit, ExpectedContainer};
-use crate::core::analysis::policy::{AnalysisPolicy, Chosen, ControlChoice};
-use crate::core::analysis::sample::{Measured, State};
-use crate::core::analysis::selector::Selector;
-use crate::core::analysis::window::{MIN_REFRESHES, Readings, Window};
+use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use crate::core::analysis::sample::{SampleState, SampleValue};
+use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::window::{ContainerSeries, MIN_REFRESHES, Window};
 
 pub const NAME: &str = "cpu-throttling";
 
@@ -24,18 +24,18 @@ const MIN_PERIODS: u64 = 100;
 const IDLE_USAGE: u64 = 5;
 
 struct CpuThrottling {
-    rules: Rules,
+    rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, chosen: &Chosen) -> Vec<Box<dyn Evaluator>> {
+pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let threshold = chosen.threshold.unwrap_or(policy.threshold);
-    let rules = Rules {
-        margin: (policy.control == ControlChoice::Auto).then(|| policy.margin()),
-        least: Some(Decimal::ZERO),
-        greatest: Some(Decimal::ONE),
-        saturates: policy.control == ControlChoice::Auto,
-        needs_work: true,
-        ..Rules::absolute(threshold, policy)
+    let rules = EvaluatorRules {
+        margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
+        lower_bound: Some(Decimal::ZERO),
+        upper_bound: Some(Decimal::ONE),
+        saturates: policy.control == ControlMode::Auto,
+        requires_load: true,
+        ..EvaluatorRules::absolute(threshold, policy)
     };
     vec![Box::new(CpuThrottling { rules })]
 }
@@ -45,11 +45,11 @@ impl Evaluator for CpuThrottling {
         NAME.to_owned()
     }
 
-    fn queries(&self, selector: &Selector<'_>) -> Vec<String> {
+    fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
         selector.range(&[PERIODS, THROTTLED, USAGE])
     }
 
-    fn rules(&self) -> Rules {
+    fn rules(&self) -> EvaluatorRules {
         self.rules.clone()
     }
 
@@ -57,25 +57,25 @@ impl Evaluator for CpuThrottling {
         &[PERIODS, THROTTLED]
     }
 
-    fn sample(&self, container: &ExpectedContainer, readings: &Readings<'_>, window: &Window) -> State {
+    fn sample(&self, container: &ExpectedContainer, readings: &ContainerSeries<'_>, window: &Window) -> SampleState {
         let limit = match container.cpu_limit {
-            CpuLimit::None => return State::NotApplicable,
+            CpuLimit::None => return SampleState::NotApplicable,
             CpuLimit::Millicores(limit) => Some(limit),
-            CpuLimit::OfThePod => None,
+            CpuLimit::PodLevel => None,
         };
-        let periods = match readings.base(PERIODS, container, window, true) {
+        let periods = match readings.primary(PERIODS, container, window, true) {
             Ok(periods) => periods,
             Err(state) => return state,
         };
-        let Some(throttled) = readings.metric(THROTTLED, Some(&periods)) else { return State::NoNumerator };
+        let Some(throttled) = readings.metric(THROTTLED, Some(&periods)) else { return SampleState::NoNumerator };
         let usage = readings.metric(USAGE, Some(&periods));
         let usage = usage.and_then(|usage| (usage.trace.thousandths() * 1000).checked_div(usage.trace.span_ms()));
         let (whole, part) = (periods.trace.count(), throttled.trace.count());
         if whole < MIN_PERIODS {
             return match (part, whole, usage) {
                 (0, 0, Some(usage)) if usage > IDLE_USAGE => frozen(window),
-                (0, ..) => State::Idle,
-                _ => State::TooFewPeriods { periods: whole },
+                (0, ..) => SampleState::Idle,
+                _ => SampleState::TooFewPeriods { periods: whole },
             };
         }
         if periods.trace.refreshes < MIN_REFRESHES {
@@ -83,11 +83,11 @@ impl Evaluator for CpuThrottling {
         }
         // The counters are not read atomically and can differ by one period.
         let value = Decimal::ratio(part, whole).unwrap_or_default().min(Decimal::ONE);
-        State::Measured(Measured { value, part, whole, usage, limit, samples: periods.trace.samples })
+        SampleState::Measured(SampleValue { value, part, whole, usage, limit, samples: periods.trace.samples })
     }
 }
 
 /// The state for counters that did not advance for most of the window.
-fn frozen(window: &Window) -> State {
-    State::Stale { seconds: window.lookback.as_secs() }
+fn frozen(window: &Window) -> SampleState {
+    SampleState::Stale { seconds: window.lookback.as_secs() }
 }

@@ -4,13 +4,13 @@
 //! pod status. An OOM-killed child process whose container survives shows only in a metric.
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluator::{Evaluator, Rules};
-use crate::core::analysis::expected::{Expected, ExpectedContainer, Group};
-use crate::core::analysis::policy::{AnalysisPolicy, Chosen};
-use crate::core::analysis::sample::{Measured, State};
-use crate::core::analysis::selector::Selector;
-use crate::core::analysis::series::whole;
-use crate::core::analysis::window::{Indexed, Readings, Window};
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
+use crate::core::analysis::expected::{AnalysisGroup, ExpectedContainer, ExpectedPods};
+use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
+use crate::core::analysis::sample::{SampleState, SampleValue};
+use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::series::round_to_u64;
+use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
 
 pub const NAME: &str = "memory-headroom";
 
@@ -21,14 +21,14 @@ const OOM_EVENTS: &str = "container_oom_events_total";
 const THRESHOLD: Decimal = Decimal::percent(95);
 
 struct MemoryHeadroom {
-    rules: Rules,
+    rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, chosen: &Chosen) -> Vec<Box<dyn Evaluator>> {
-    let rules = Rules {
-        least: Some(Decimal::ZERO),
-        greatest: Some(Decimal::ONE),
-        ..Rules::absolute(chosen.threshold.unwrap_or(THRESHOLD), policy)
+pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+    let rules = EvaluatorRules {
+        lower_bound: Some(Decimal::ZERO),
+        upper_bound: Some(Decimal::ONE),
+        ..EvaluatorRules::absolute(chosen.threshold.unwrap_or(THRESHOLD), policy)
     };
     vec![Box::new(MemoryHeadroom { rules })]
 }
@@ -38,11 +38,11 @@ impl Evaluator for MemoryHeadroom {
         NAME.to_owned()
     }
 
-    fn queries(&self, selector: &Selector<'_>) -> Vec<String> {
+    fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
         selector.range(&[WORKING_SET, OOM_EVENTS])
     }
 
-    fn rules(&self) -> Rules {
+    fn rules(&self) -> EvaluatorRules {
         self.rules.clone()
     }
 
@@ -50,20 +50,24 @@ impl Evaluator for MemoryHeadroom {
         &[WORKING_SET]
     }
 
-    fn sample(&self, container: &ExpectedContainer, readings: &Readings<'_>, window: &Window) -> State {
-        let Some(limit) = container.memory_limit else { return State::NotApplicable };
-        let working_set = match readings.base(WORKING_SET, container, window, false) {
+    fn sample(&self, container: &ExpectedContainer, readings: &ContainerSeries<'_>, window: &Window) -> SampleState {
+        let Some(limit) = container.memory_limit else { return SampleState::NotApplicable };
+        let working_set = match readings.primary(WORKING_SET, container, window, false) {
             Ok(working_set) => working_set,
             Err(state) => return state,
         };
-        let part = whole(working_set.trace.greatest);
-        let Some(value) = Decimal::ratio(part, limit) else { return State::NotApplicable };
+        let part = round_to_u64(working_set.trace.max);
+        let Some(value) = Decimal::ratio(part, limit) else { return SampleState::NotApplicable };
         let value = value.min(Decimal::ONE);
-        State::Measured(Measured { part, whole: limit, ..Measured::plain(value, working_set.trace.samples) })
+        SampleState::Measured(SampleValue {
+            part,
+            whole: limit,
+            ..SampleValue::plain(value, working_set.trace.samples)
+        })
     }
 
-    fn remarks(&self, expected: &Expected, indexed: &Indexed<'_>) -> Vec<String> {
-        let killed = expected.of(Group::Canary).flat_map(|pod| {
+    fn remarks(&self, expected: &ExpectedPods, indexed: &SeriesIndex<'_>) -> Vec<String> {
+        let killed = expected.in_group(AnalysisGroup::Canary).flat_map(|pod| {
             pod.containers.keys().filter_map(|container| {
                 let kills = indexed.of(pod, container).metric(OOM_EVENTS, None)?.trace.count();
                 (kills > 0).then(|| {

@@ -4,28 +4,28 @@
 //! every canary pod.
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluator::{Evaluator, Rules};
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
 use crate::core::analysis::expected::{ExpectedContainer, ExpectedPod};
-use crate::core::analysis::policy::{AnalysisPolicy, Chosen, PromqlCheck};
-use crate::core::analysis::sample::{Measured, PodSample, State};
-use crate::core::analysis::selector::Selector;
-use crate::core::analysis::window::{Indexed, Readings, Window};
+use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec, PromqlCheck};
+use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
 
 pub const NAME: &str = "promql";
 
 struct Promql {
     check: PromqlCheck,
-    rules: Rules,
+    rules: EvaluatorRules,
 }
 
 /// One evaluator per bound: a query with both `above` and `below` yields two.
-pub fn make(policy: &AnalysisPolicy, chosen: &Chosen) -> Vec<Box<dyn Evaluator>> {
+pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let mut all: Vec<Box<dyn Evaluator>> = Vec::new();
     for check in &policy.promql {
         let above = check.above.or(chosen.threshold.filter(|_| check.below.is_none()));
         let lines = above.map(|line| (line, false)).into_iter().chain(check.below.map(|line| (line, true)));
         for (threshold, below) in lines {
-            let rules = Rules { below, ..Rules::absolute(threshold, policy) };
+            let rules = EvaluatorRules { below, ..EvaluatorRules::absolute(threshold, policy) };
             all.push(Box::new(Promql { check: check.clone(), rules }));
         }
     }
@@ -37,27 +37,26 @@ impl Evaluator for Promql {
         format!("{NAME}:{}{}", self.check.name, if self.rules.below { ":below" } else { "" })
     }
 
-    fn queries(&self, selector: &Selector<'_>) -> Vec<String> {
+    fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
         let query = self.check.query.replace("$namespace", selector.namespace());
         let query = query.replace("$workload", selector.name());
-        vec![query.replace("$pods", &selector.pods()).replace("$window", &selector.window())]
+        vec![query.replace("$pods", &selector.pod_regex()).replace("$window", &selector.window())]
     }
 
-    fn rules(&self) -> Rules {
+    fn rules(&self) -> EvaluatorRules {
         self.rules.clone()
     }
 
-    fn sample(&self, _container: &ExpectedContainer, _readings: &Readings<'_>, _window: &Window) -> State {
-        State::NoSeries
+    fn sample(&self, _container: &ExpectedContainer, _readings: &ContainerSeries<'_>, _window: &Window) -> SampleState {
+        SampleState::NoSeries
     }
 
-    fn pod_sample(&self, pod: &ExpectedPod, indexed: &Indexed<'_>, _window: &Window) -> PodSample {
+    fn pod_sample(&self, pod: &ExpectedPod, indexed: &SeriesIndex<'_>, _window: &Window) -> PodSample {
         let state = match *indexed.values(&pod.name) {
-            [] => State::NoSeries,
-            [value] => {
-                Decimal::from_f64(value).map_or(State::NoSeries, |value| State::Measured(Measured::plain(value, 1)))
-            }
-            ref several => State::Ambiguous { series: u32::try_from(several.len()).unwrap_or(u32::MAX) },
+            [] => SampleState::NoSeries,
+            [value] => Decimal::from_f64(value)
+                .map_or(SampleState::NoSeries, |value| SampleState::Measured(SampleValue::plain(value, 1))),
+            ref several => SampleState::Ambiguous { series: u32::try_from(several.len()).unwrap_or(u32::MAX) },
         };
         let (uid, name) = (pod.uid.clone(), pod.name.clone());
         PodSample { uid, name, group: pod.group, container: "".into(), state, at_least: None }

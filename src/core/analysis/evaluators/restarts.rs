@@ -1,23 +1,27 @@
 //! `restarts`: container restarts that resizes do not account for. Reads pod status and sends no query.
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluator::{Evaluator, Rules};
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
 use crate::core::analysis::expected::ExpectedContainer;
-use crate::core::analysis::policy::{AnalysisPolicy, Chosen};
-use crate::core::analysis::sample::{Measured, State};
-use crate::core::analysis::selector::Selector;
-use crate::core::analysis::window::{Readings, Window};
+use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
+use crate::core::analysis::sample::{SampleState, SampleValue};
+use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::window::{ContainerSeries, Window};
 
 pub const NAME: &str = "restarts";
 
 struct Restarts {
-    rules: Rules,
+    rules: EvaluatorRules,
 }
 
-pub fn make(policy: &AnalysisPolicy, chosen: &Chosen) -> Vec<Box<dyn Evaluator>> {
+pub fn make(policy: &AnalysisPolicy, chosen: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let threshold = chosen.threshold.unwrap_or(Decimal::ZERO);
     // Restart counts have no noise, so one measurement is enough.
-    let rules = Rules { least: Some(Decimal::ZERO), looks: 1, ..Rules::absolute(threshold, policy) };
+    let rules = EvaluatorRules {
+        lower_bound: Some(Decimal::ZERO),
+        required_failures: 1,
+        ..EvaluatorRules::absolute(threshold, policy)
+    };
     vec![Box::new(Restarts { rules })]
 }
 
@@ -26,15 +30,15 @@ impl Evaluator for Restarts {
         NAME.to_owned()
     }
 
-    fn queries(&self, _selector: &Selector<'_>) -> Vec<String> {
+    fn queries(&self, _selector: &SeriesSelector<'_>) -> Vec<String> {
         Vec::new()
     }
 
-    fn rules(&self) -> Rules {
+    fn rules(&self) -> EvaluatorRules {
         self.rules.clone()
     }
 
-    fn sample(&self, container: &ExpectedContainer, _readings: &Readings<'_>, _window: &Window) -> State {
-        State::Measured(Measured::plain(Decimal::whole(u64::from(container.restarts)), 1))
+    fn sample(&self, container: &ExpectedContainer, _readings: &ContainerSeries<'_>, _window: &Window) -> SampleState {
+        SampleState::Measured(SampleValue::plain(Decimal::from_integer(u64::from(container.restarts)), 1))
     }
 }

@@ -9,43 +9,43 @@ const NAME: &str = "web-0";
 #[test]
 fn a_ratio_requires_enough_active_periods() {
     let measured = state_of(&answer([counted(NAME, 300.0, 1000.0)]), |_| {});
-    let State::Measured(measured) = measured else { panic!("{measured:?}") };
+    let SampleState::Measured(measured) = measured else { panic!("{measured:?}") };
     assert_eq!((measured.value, measured.part, measured.whole), (Decimal::percent(30), 300, 1000));
     assert_eq!((measured.limit, measured.samples), (Some(100), 20));
     // Three active periods are too few for a ratio.
-    assert_eq!(state_of(&answer([counted(NAME, 0.0, 3.0)]), |_| {}), State::Idle);
-    assert_eq!(state_of(&answer([counted(NAME, 1.0, 3.0)]), |_| {}), State::TooFewPeriods { periods: 3 });
-    assert_eq!(state_of(&answer([counted(NAME, 0.0, 99.0)]), |_| {}), State::Idle);
+    assert_eq!(state_of(&answer([counted(NAME, 0.0, 3.0)]), |_| {}), SampleState::Idle);
+    assert_eq!(state_of(&answer([counted(NAME, 1.0, 3.0)]), |_| {}), SampleState::TooFewPeriods { periods: 3 });
+    assert_eq!(state_of(&answer([counted(NAME, 0.0, 99.0)]), |_| {}), SampleState::Idle);
 }
 
 #[test]
 fn throttling_applies_only_with_a_cpu_limit() {
     let none = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::None;
-    assert_eq!(state_of(&Answer::default(), none), State::NotApplicable);
+    assert_eq!(state_of(&QueryResult::default(), none), SampleState::NotApplicable);
     // A pod-level limit also throttles, and has series.
-    let of_pod = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::OfThePod;
-    assert!(matches!(state_of(&answer([counted(NAME, 0.0, 1000.0)]), of_pod), State::Measured(_)));
+    let of_pod = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::PodLevel;
+    assert!(matches!(state_of(&answer([counted(NAME, 0.0, 1000.0)]), of_pod), SampleState::Measured(_)));
 }
 
 #[test]
 fn missing_series_are_reported() {
-    assert_eq!(state_of(&Answer::default(), |_| {}), State::NoSeries);
-    assert_eq!(state_of(&answer([counted("web-1", 0.0, 1000.0)]), |_| {}), State::NoSeries);
-    assert_eq!(state_of(&answer([vec![rising(PERIODS, NAME, 1000.0)]]), |_| {}), State::NoNumerator);
-    assert_eq!(state_of(&answer([vec![rising(THROTTLED, NAME, 1000.0)]]), |_| {}), State::NoSeries);
+    assert_eq!(state_of(&QueryResult::default(), |_| {}), SampleState::NoSeries);
+    assert_eq!(state_of(&answer([counted("web-1", 0.0, 1000.0)]), |_| {}), SampleState::NoSeries);
+    assert_eq!(state_of(&answer([vec![rising(PERIODS, NAME, 1000.0)]]), |_| {}), SampleState::NoNumerator);
+    assert_eq!(state_of(&answer([vec![rising(THROTTLED, NAME, 1000.0)]]), |_| {}), SampleState::NoSeries);
 }
 
 #[test]
 fn series_of_deleted_pods_are_ignored() {
     let lingering = answer([counted(NAME, 900.0, 1000.0)]);
-    assert_eq!(state_of(&lingering, |pod| pod.gone = true), State::Gone);
+    assert_eq!(state_of(&lingering, |pod| pod.gone = true), SampleState::Gone);
     // The cgroup path shows that this is another pod of the same name.
     let mut other = counted(NAME, 900.0, 1000.0);
     for series in &mut other {
         series.labels.id = "/kubepods/burstable/pod0b1d2c3e-1111-2222-3333-444455556666/aa".into();
     }
     let mine = |pod: &mut ExpectedPod| pod.uid = PodUid::new("0b1d2c3e-1111-2222-3333-444455556667");
-    assert_eq!(state_of(&answer([other]), mine), State::NoSeries);
+    assert_eq!(state_of(&answer([other]), mine), SampleState::NoSeries);
 }
 
 #[test]
@@ -54,19 +54,19 @@ fn restarts_are_detected_from_status_and_counters() {
     // From pod status: the container started during or shortly before the window.
     let started =
         |second| move |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().started = Some(at(second));
-    assert!(matches!(state_of(&clean(), started(END - 330)), State::Measured(_)));
-    assert_eq!(state_of(&clean(), started(END - 329)), State::Restarted);
+    assert!(matches!(state_of(&clean(), started(END - 330)), SampleState::Measured(_)));
+    assert_eq!(state_of(&clean(), started(END - 329)), SampleState::Restarted);
     let stopped = |pod: &mut ExpectedPod| pod.containers.get_mut("app").unwrap().running = false;
-    assert_eq!(state_of(&clean(), stopped), State::Restarted);
+    assert_eq!(state_of(&clean(), stopped), SampleState::Restarted);
     // From the counters: a reset, or two container instances.
     let points = || (END - 285..=END).step_by(15).map(|second| (second, float((second - END + 285) % 150)));
     let reset = answer([vec![scraped(PERIODS, NAME, points()), scraped(THROTTLED, NAME, points())]]);
-    assert_eq!(state_of(&reset, |_| {}), State::Restarted);
+    assert_eq!(state_of(&reset, |_| {}), SampleState::Restarted);
     let mut twice = answer([counted(NAME, 0.0, 500.0), counted(NAME, 0.0, 500.0)]);
     for (i, series) in twice.series.iter_mut().enumerate() {
         series.labels.id = format!("/container-{}", i / 2).into();
     }
-    assert_eq!(state_of(&twice, |_| {}), State::Restarted);
+    assert_eq!(state_of(&twice, |_| {}), SampleState::Restarted);
 }
 
 #[test]
@@ -74,9 +74,9 @@ fn duplicate_series_count_once_and_pair_by_scraper() {
     let mut copies = answer([counted(NAME, 300.0, 1000.0), counted(NAME, 299.0, 998.0)]);
     for (i, series) in copies.series.iter_mut().enumerate() {
         series.labels.id = "/aa".into();
-        series.labels.source = (i / 2) as u64;
+        series.labels.fingerprint = (i / 2) as u64;
     }
-    let State::Measured(measured) = state_of(&copies, |_| {}) else { panic!("not measured") };
+    let SampleState::Measured(measured) = state_of(&copies, |_| {}) else { panic!("not measured") };
     assert_eq!((measured.part, measured.whole), (300, 1000));
 }
 
@@ -86,13 +86,13 @@ fn the_same_pod_in_two_clusters_is_ambiguous() {
     for (i, series) in both.series.iter_mut().enumerate() {
         series.labels.cluster = ["prod-1", "prod-2"][i / 2].into();
     }
-    assert_eq!(state_of(&both, |_| {}), State::Ambiguous { series: 2 });
+    assert_eq!(state_of(&both, |_| {}), SampleState::Ambiguous { series: 2 });
 }
 
 #[rstest]
-#[case::old_last_point(END - 345, END - 61, State::Stale { seconds: 75 })]
-#[case::gap_at_the_start(END - 240, END, State::TooFewSamples { samples: 17 })]
-fn gaps(#[case] from: i64, #[case] to: i64, #[case] want: State) {
+#[case::old_last_point(END - 345, END - 61, SampleState::Stale { seconds: 75 })]
+#[case::gap_at_the_start(END - 240, END, SampleState::TooFewSamples { samples: 17 })]
+fn gaps(#[case] from: i64, #[case] to: i64, #[case] want: SampleState) {
     let points = || (from..=to).step_by(15).map(|second| (second, float(second - from) * 10.0));
     let gap = answer([vec![scraped(PERIODS, NAME, points()), scraped(THROTTLED, NAME, points())]]);
     assert_eq!(state_of(&gap, |_| {}), want);
@@ -104,7 +104,7 @@ fn sparse_kubelet_timestamps_are_enough() {
     let points = |most: f64| move |i: i64| (END - 25 - i * 20, most - float(i) * most / 13.0);
     let series = |metric: &str, most: f64| scraped(metric, NAME, (0..14).rev().map(points(most)));
     let honoured = answer([vec![series(PERIODS, 1000.0), series(THROTTLED, 500.0)]]);
-    let State::Measured(measured) = state_of(&honoured, |_| {}) else { panic!("not measured") };
+    let SampleState::Measured(measured) = state_of(&honoured, |_| {}) else { panic!("not measured") };
     assert_eq!(measured.samples, 14);
 }
 
@@ -113,9 +113,9 @@ fn frozen_counters_with_cpu_usage_are_stale() {
     let still = |metric: &str| scraped(metric, NAME, (END - 285..=END).step_by(15).map(|second| (second, 5.0)));
     let usage = |millicores: f64| rising("container_cpu_usage_seconds_total", NAME, (millicores * 0.285).round());
     let idle = answer([vec![still(PERIODS), still(THROTTLED), usage(1.0)]]);
-    assert_eq!(state_of(&idle, |_| {}), State::Idle);
+    assert_eq!(state_of(&idle, |_| {}), SampleState::Idle);
     let frozen = answer([vec![still(PERIODS), still(THROTTLED), usage(60.0)]]);
-    assert!(matches!(state_of(&frozen, |_| {}), State::Stale { .. }));
+    assert!(matches!(state_of(&frozen, |_| {}), SampleState::Stale { .. }));
     // A single refresh leaves most of the window unknown.
     let once = |metric: &str, most| {
         scraped(
@@ -125,12 +125,12 @@ fn frozen_counters_with_cpu_usage_are_stale() {
         )
     };
     let jumped = answer([vec![once(PERIODS, 1000.0), once(THROTTLED, 10.0)]]);
-    assert!(matches!(state_of(&jumped, |_| {}), State::Stale { .. }));
+    assert!(matches!(state_of(&jumped, |_| {}), SampleState::Stale { .. }));
 }
 
 #[test]
 fn the_ratio_is_capped_at_one() {
-    let State::Measured(measured) = state_of(&answer([counted(NAME, 1020.0, 1000.0)]), |_| {}) else {
+    let SampleState::Measured(measured) = state_of(&answer([counted(NAME, 1020.0, 1000.0)]), |_| {}) else {
         panic!("no value")
     };
     assert_eq!((measured.value, measured.part, measured.whole), (Decimal::ONE, 1020, 1000));
@@ -151,7 +151,7 @@ fn usage_is_in_millicores() {
     // 28.5 s of CPU in 285 s: 100 millicores.
     let mut series = counted(NAME, 0.0, 1000.0);
     let points = (END - 285..=END).step_by(15).map(|second| (second, float(second - END + 285) * 0.1));
-    let trace = Trace::of(points.map(|(second, value)| Point { at: at(second), value })).unwrap();
+    let trace = SeriesSummary::of(points.map(|(second, value)| Point { at: at(second), value })).unwrap();
     let metric = "container_cpu_usage_seconds_total";
     let labels = Labels { metric: metric.into(), pod: NAME.into(), container: "app".into(), ..Labels::default() };
     series.push(Series { labels, trace });

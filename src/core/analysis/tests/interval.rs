@@ -3,23 +3,23 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::analysis::compare::Evidence;
+use crate::core::analysis::compare::ComparisonSamples;
 use crate::core::analysis::policy::Aggregation;
-use crate::core::analysis::verdict::{Rule, Verdict, Why, verdict};
+use crate::core::analysis::verdict::{AggregationRule, InconclusiveReason, Verdict, verdict};
 
-fn judged(rule: Rule, rules: &Rules, now: &[PodSample]) -> Verdict {
-    verdict(rule, rules, Evidence { now, past: &[] }, false)
+fn judged(rule: AggregationRule, rules: &EvaluatorRules, current: &[PodSample]) -> Verdict {
+    verdict(rule, rules, ComparisonSamples { current, baseline: &[] }, false)
 }
 
-const ANY: Rule = Rule { aggregation: Aggregation::AnyPod, percent: 0 };
-const AVERAGE: Rule = Rule { aggregation: Aggregation::Average, percent: 0 };
+const ANY: AggregationRule = AggregationRule { aggregation: Aggregation::AnyPod, percent: 0 };
+const AVERAGE: AggregationRule = AggregationRule { aggregation: Aggregation::Average, percent: 0 };
 
-const fn percentage(percent: u8) -> Rule {
-    Rule { aggregation: Aggregation::PercentageOfPods, percent }
+const fn percentage(percent: u8) -> AggregationRule {
+    AggregationRule { aggregation: Aggregation::PercentageOfPods, percent }
 }
 
 /// Reference implementation: whether fully known values fail.
-fn by_hand(rule: Rule, threshold: Decimal, values: &[Decimal]) -> bool {
+fn by_hand(rule: AggregationRule, threshold: Decimal, values: &[Decimal]) -> bool {
     let above = values.iter().filter(|value| **value > threshold).count();
     match rule.aggregation {
         Aggregation::AnyPod => above > 0,
@@ -31,7 +31,7 @@ fn by_hand(rule: Rule, threshold: Decimal, values: &[Decimal]) -> bool {
     }
 }
 
-fn any_rule() -> impl Strategy<Value = Rule> {
+fn any_rule() -> impl Strategy<Value = AggregationRule> {
     prop_oneof![Just(ANY), Just(AVERAGE), (1u8..=100).prop_map(percentage)]
 }
 
@@ -43,7 +43,7 @@ proptest! {
         unknown in 0usize..4,
         guesses in proptest::collection::vec(proptest::collection::vec(prop_oneof![Just(0u32), Just(25), Just(26), Just(100), 0u32..=100], 4), 8),
     ) {
-        let states = known.iter().map(|v| value(*v)).chain((0..unknown).map(|_| State::NoSeries)).collect::<Vec<_>>();
+        let states = known.iter().map(|v| value(*v)).chain((0..unknown).map(|_| SampleState::NoSeries)).collect::<Vec<_>>();
         prop_assume!(!states.is_empty());
         let got = judged(rule, &absolute(), &canary(&states));
         let threshold = Decimal::percent(25);
@@ -57,13 +57,13 @@ proptest! {
             Verdict::Pass => prop_assert!(fails.iter().all(|fails| !fails)),
             Verdict::Fail => prop_assert!(fails.iter().all(|fails| *fails)),
             // Conversely, inconclusive requires that both outcomes are possible or that too little is known.
-            Verdict::Inconclusive { why: Why::Unknown { .. } } => {
+            Verdict::Inconclusive { why: InconclusiveReason::Unknown { .. } } => {
                 prop_assert!(known.is_empty() || fails.contains(&true) && fails.contains(&false));
             }
-            Verdict::Inconclusive { why: Why::TooFewKnown { known: k, expected } } => {
+            Verdict::Inconclusive { why: InconclusiveReason::TooFewKnown { known: k, expected } } => {
                 prop_assert!(k * 100 < expected * 80 && fails.iter().all(|fails| !fails));
             }
-            Verdict::Inconclusive { why: Why::NoLoad { .. } } => prop_assert!(known.len() * 2 < states.len() || known.is_empty()),
+            Verdict::Inconclusive { why: InconclusiveReason::NoLoad { .. } } => prop_assert!(known.len() * 2 < states.len() || known.is_empty()),
             Verdict::Inconclusive { .. } | Verdict::Skipped => prop_assert!(false, "{:?}", got),
         }
     }
@@ -95,21 +95,27 @@ fn verdicts_for_mixed_pod_states() {
         Verdict::Inconclusive { why } => why,
         Verdict::Pass | Verdict::Fail | Verdict::Skipped => panic!("{verdict:?}"),
     };
-    let mixed = canary(&[value(51), value(0), value(0), State::Idle]);
+    let mixed = canary(&[value(51), value(0), value(0), SampleState::Idle]);
     assert_eq!(judged(ANY, &absolute(), &mixed), Verdict::Fail);
     assert_eq!(judged(percentage(50), &absolute(), &mixed), Verdict::Pass);
     assert_eq!(judged(AVERAGE, &absolute(), &mixed), Verdict::Pass);
     // Counting the idle pods would bring the mean below the threshold.
-    let idle = canary(&[value(51), value(0), State::Idle, State::Idle]);
+    let idle = canary(&[value(51), value(0), SampleState::Idle, SampleState::Idle]);
     assert_eq!(judged(AVERAGE, &absolute(), &idle), Verdict::Fail);
 
-    let restarted = canary(&[value(0), State::Restarted]);
-    assert_eq!(why(judged(ANY, &absolute(), &restarted)), Why::Unknown { unknown: 1, expected: 2 });
-    assert_eq!(why(judged(percentage(50), &absolute(), &restarted)), Why::TooFewKnown { known: 1, expected: 2 });
-    let numerator = canary(&[value(0), State::NoNumerator]);
-    assert_eq!(why(judged(percentage(50), &absolute(), &numerator)), Why::TooFewKnown { known: 1, expected: 2 });
+    let restarted = canary(&[value(0), SampleState::Restarted]);
+    assert_eq!(why(judged(ANY, &absolute(), &restarted)), InconclusiveReason::Unknown { unknown: 1, expected: 2 });
+    assert_eq!(
+        why(judged(percentage(50), &absolute(), &restarted)),
+        InconclusiveReason::TooFewKnown { known: 1, expected: 2 }
+    );
+    let numerator = canary(&[value(0), SampleState::NoNumerator]);
+    assert_eq!(
+        why(judged(percentage(50), &absolute(), &numerator)),
+        InconclusiveReason::TooFewKnown { known: 1, expected: 2 }
+    );
 
-    let three = canary(&[value(0), value(51), State::NoSeries]);
+    let three = canary(&[value(0), value(51), SampleState::NoSeries]);
     assert_eq!(judged(ANY, &absolute(), &three), Verdict::Fail);
     assert!(matches!(judged(percentage(50), &absolute(), &three), Verdict::Inconclusive { .. }));
     assert!(matches!(judged(AVERAGE, &absolute(), &three), Verdict::Inconclusive { .. }));
@@ -118,44 +124,48 @@ fn verdicts_for_mixed_pod_states() {
 #[test]
 fn idle_gone_and_inapplicable_pods_do_not_pass() {
     assert_eq!(
-        judged(ANY, &absolute(), &canary(&[State::Idle])),
-        Verdict::Inconclusive { why: Why::NoLoad { idle: 1, expected: 1 } }
+        judged(ANY, &absolute(), &canary(&[SampleState::Idle])),
+        Verdict::Inconclusive { why: InconclusiveReason::NoLoad { idle: 1, expected: 1 } }
     );
-    assert_eq!(judged(ANY, &absolute(), &canary(&[State::Gone])), Verdict::Inconclusive { why: Why::NothingLeft });
-    assert_eq!(judged(ANY, &absolute(), &[]), Verdict::Inconclusive { why: Why::NothingLeft });
-    assert_eq!(judged(ANY, &absolute(), &canary(&[State::NotApplicable, State::Gone])), Verdict::Skipped);
+    assert_eq!(
+        judged(ANY, &absolute(), &canary(&[SampleState::Gone])),
+        Verdict::Inconclusive { why: InconclusiveReason::NothingLeft }
+    );
+    assert_eq!(judged(ANY, &absolute(), &[]), Verdict::Inconclusive { why: InconclusiveReason::NothingLeft });
+    assert_eq!(judged(ANY, &absolute(), &canary(&[SampleState::NotApplicable, SampleState::Gone])), Verdict::Skipped);
     // `PercentageOfPods` requires load on half of the pods.
-    let lazy = canary(&[value(0), State::Idle, State::Idle]);
+    let lazy = canary(&[value(0), SampleState::Idle, SampleState::Idle]);
     assert_eq!(
         judged(percentage(50), &absolute(), &lazy),
-        Verdict::Inconclusive { why: Why::NoLoad { idle: 2, expected: 3 } }
+        Verdict::Inconclusive { why: InconclusiveReason::NoLoad { idle: 2, expected: 3 } }
     );
     assert_eq!(judged(ANY, &absolute(), &lazy), Verdict::Pass);
 }
 
 #[test]
 fn one_measured_container_can_fail_an_unknown_pod() {
-    let mut samples = canary(&[State::NoSeries]);
+    let mut samples = canary(&[SampleState::NoSeries]);
     samples[0].at_least = Some(Decimal::percent(40));
     assert_eq!(judged(ANY, &absolute(), &samples), Verdict::Fail);
     samples[0].at_least = Some(Decimal::percent(20));
     assert_eq!(
         judged(ANY, &absolute(), &samples),
-        Verdict::Inconclusive { why: Why::Unknown { unknown: 1, expected: 1 } }
+        Verdict::Inconclusive { why: InconclusiveReason::Unknown { unknown: 1, expected: 1 } }
     );
 }
 
 #[test]
 fn a_partial_result_can_fail_but_not_pass() {
-    let partial = |samples: &[PodSample]| verdict(ANY, &absolute(), Evidence { now: samples, past: &[] }, true);
-    assert_eq!(partial(&canary(&[value(0)])), Verdict::Inconclusive { why: Why::PartialAnswer });
+    let partial =
+        |samples: &[PodSample]| verdict(ANY, &absolute(), ComparisonSamples { current: samples, baseline: &[] }, true);
+    assert_eq!(partial(&canary(&[value(0)])), Verdict::Inconclusive { why: InconclusiveReason::PartialResult });
     assert_eq!(partial(&canary(&[value(90)])), Verdict::Fail);
 }
 
 #[test]
 fn a_value_without_bounds_is_never_guessed() {
-    let rules = Rules { least: None, greatest: None, ..absolute() };
-    let samples = canary(&[value(100), value(100), value(100), value(100), State::NoSeries]);
+    let rules = EvaluatorRules { lower_bound: None, upper_bound: None, ..absolute() };
+    let samples = canary(&[value(100), value(100), value(100), value(100), SampleState::NoSeries]);
     assert!(matches!(judged(AVERAGE, &rules, &samples), Verdict::Inconclusive { .. }));
     assert_eq!(judged(ANY, &rules, &samples), Verdict::Fail);
 }

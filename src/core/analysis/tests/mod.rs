@@ -12,11 +12,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::decimal::Decimal;
-use super::evaluator::{Evaluator, Rules, evaluators, read};
-use super::expected::{CpuLimit, Expected, ExpectedContainer, ExpectedPod, Group};
-use super::policy::{AnalysisPolicy, Chosen};
-use super::sample::{Measured, PodSample, State};
-use super::series::{Answer, Labels, Point, Series, Trace};
+use super::evaluator::{Evaluator, EvaluatorRules, evaluators, read_samples};
+use super::expected::{AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
+use super::policy::{AnalysisPolicy, EvaluatorSpec};
+use super::sample::{PodSample, SampleState, SampleValue};
+use super::series::{Labels, Point, QueryResult, Series, SeriesSummary};
 use super::window::Window;
 use crate::core::pod::PodUid;
 use crate::core::workload::{WorkloadKind, WorkloadRef};
@@ -33,7 +33,7 @@ fn workload() -> WorkloadRef {
 }
 
 fn policy(names: &[&str]) -> AnalysisPolicy {
-    let evaluators = names.iter().map(|name| name.parse::<Chosen>().unwrap()).collect();
+    let evaluators = names.iter().map(|name| name.parse::<EvaluatorSpec>().unwrap()).collect();
     AnalysisPolicy { evaluators, ..AnalysisPolicy::default() }
 }
 
@@ -61,13 +61,13 @@ fn container() -> ExpectedContainer {
     }
 }
 
-fn pod(name: &str, group: Group) -> ExpectedPod {
+fn pod(name: &str, group: AnalysisGroup) -> ExpectedPod {
     let containers = BTreeMap::from([("app".into(), container())]);
     ExpectedPod { uid: PodUid::new(&format!("uid-{name}")), name: name.into(), group, gone: false, containers }
 }
 
-fn expected(pods: Vec<ExpectedPod>) -> Expected {
-    Expected { workload: workload(), pods }
+fn expected(pods: Vec<ExpectedPod>) -> ExpectedPods {
+    ExpectedPods { workload: workload(), pods }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the numbers of these tests have few digits")]
@@ -85,7 +85,7 @@ fn rising(metric: &str, pod: &str, increase: f64) -> Series {
 }
 
 fn scraped(metric: &str, pod: &str, points: impl Iterator<Item = (i64, f64)>) -> Series {
-    let trace = Trace::of(points.map(|(second, value)| Point { at: at(second), value: value.round() }));
+    let trace = SeriesSummary::of(points.map(|(second, value)| Point { at: at(second), value: value.round() }));
     let labels = Labels { metric: metric.into(), pod: pod.into(), container: "app".into(), ..Labels::default() };
     Series { labels, trace: trace.unwrap() }
 }
@@ -98,48 +98,48 @@ fn counted(pod: &str, throttled: f64, periods: f64) -> Vec<Series> {
     vec![rising(PERIODS, pod, periods), rising(THROTTLED, pod, throttled)]
 }
 
-fn answer(series: impl IntoIterator<Item = Vec<Series>>) -> Answer {
-    Answer { series: series.into_iter().flatten().collect(), ..Answer::default() }
+fn answer(series: impl IntoIterator<Item = Vec<Series>>) -> QueryResult {
+    QueryResult { series: series.into_iter().flatten().collect(), ..QueryResult::default() }
 }
 
 /// The state of the one pod `web-0`.
-fn state_of(answer: &Answer, change: impl Fn(&mut ExpectedPod)) -> State {
-    let mut pod = pod("web-0", Group::Canary);
+fn state_of(answer: &QueryResult, change: impl Fn(&mut ExpectedPod)) -> SampleState {
+    let mut pod = pod("web-0", AnalysisGroup::Canary);
     change(&mut pod);
-    read(&*throttling(), &expected(vec![pod]), answer, &window()).remove(0).state
+    read_samples(&*throttling(), &expected(vec![pod]), answer, &window()).remove(0).state
 }
 
-fn sample(name: &str, group: Group, state: State) -> PodSample {
+fn sample(name: &str, group: AnalysisGroup, state: SampleState) -> PodSample {
     PodSample { uid: PodUid::new(name), name: name.into(), group, container: "app".into(), state, at_least: None }
 }
 
-fn value(hundredths: u32) -> State {
-    State::Measured(Measured::plain(Decimal::percent(hundredths), 20))
+fn value(hundredths: u32) -> SampleState {
+    SampleState::Measured(SampleValue::plain(Decimal::percent(hundredths), 20))
 }
 
 /// A measured ratio with CPU usage and limit in millicores.
-fn used(hundredths: u32, usage: u64, limit: u64) -> State {
-    let plain = Measured::plain(Decimal::percent(hundredths), 20);
-    State::Measured(Measured { usage: Some(usage), limit: Some(limit), ..plain })
+fn used(hundredths: u32, usage: u64, limit: u64) -> SampleState {
+    let plain = SampleValue::plain(Decimal::percent(hundredths), 20);
+    SampleState::Measured(SampleValue { usage: Some(usage), limit: Some(limit), ..plain })
 }
 
-fn canary(states: &[State]) -> Vec<PodSample> {
-    group(Group::Canary, "canary", states)
+fn canary(states: &[SampleState]) -> Vec<PodSample> {
+    group(AnalysisGroup::Canary, "canary", states)
 }
 
-fn control(states: &[State]) -> Vec<PodSample> {
-    group(Group::Control, "control", states)
+fn control(states: &[SampleState]) -> Vec<PodSample> {
+    group(AnalysisGroup::Control, "control", states)
 }
 
-fn group(group: Group, prefix: &str, states: &[State]) -> Vec<PodSample> {
+fn group(group: AnalysisGroup, prefix: &str, states: &[SampleState]) -> Vec<PodSample> {
     states.iter().enumerate().map(|(i, state)| sample(&format!("{prefix}-{i}"), group, state.clone())).collect()
 }
 
-fn rules() -> Rules {
+fn rules() -> EvaluatorRules {
     throttling().rules()
 }
 
 /// Rules with only a threshold.
-fn absolute() -> Rules {
-    Rules { margin: None, saturates: false, ..rules() }
+fn absolute() -> EvaluatorRules {
+    EvaluatorRules { margin: None, saturates: false, ..rules() }
 }

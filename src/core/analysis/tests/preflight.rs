@@ -3,10 +3,10 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::analysis::preflight::{preflight, refuse_short_windows};
+use crate::core::analysis::preflight::{check_lookback, preflight};
 
-fn checked(answer: &Answer, skew: u64) -> Result<crate::core::analysis::preflight::Preflight, String> {
-    let expected = expected(vec![pod("web-0", Group::Canary), pod("web-1", Group::Canary)]);
+fn checked(answer: &QueryResult, skew: u64) -> Result<crate::core::analysis::preflight::MetricsPreflight, String> {
+    let expected = expected(vec![pod("web-0", AnalysisGroup::Canary), pod("web-1", AnalysisGroup::Canary)]);
     preflight(&policy(&["cpu-throttling"]), &*throttling(), &expected, answer, Duration::from_secs(skew))
 }
 
@@ -33,7 +33,7 @@ fn a_server_without_series_for_the_pods_is_refused() {
 #[test]
 fn pods_without_a_limit_need_no_counters() {
     let bare = |name: &str| {
-        let mut pod = pod(name, Group::Canary);
+        let mut pod = pod(name, AnalysisGroup::Canary);
         pod.containers.get_mut("app").unwrap().cpu_limit = CpuLimit::None;
         pod
     };
@@ -45,13 +45,13 @@ fn pods_without_a_limit_need_no_counters() {
     assert_eq!(found.server.interval, Duration::from_secs(15));
     assert_eq!(found.warnings, ["cpu-throttling applies to none of the 2 current pods"]);
     // Pods without a limit are not reported as missing.
-    let found = asked(vec![bare("web-0"), pod("web-1", Group::Canary)], counted("web-1", 0.0, 100.0)).unwrap();
+    let found = asked(vec![bare("web-0"), pod("web-1", AnalysisGroup::Canary)], counted("web-1", 0.0, 100.0)).unwrap();
     assert_eq!((found.server.interval, found.warnings), (Duration::from_secs(15), Vec::new()));
 }
 
 #[test]
 fn large_clock_skew_is_refused() {
-    assert!(checked(&Answer::default(), 31).unwrap_err().contains("31s apart"));
+    assert!(checked(&QueryResult::default(), 31).unwrap_err().contains("31s apart"));
 }
 
 #[rstest]
@@ -80,9 +80,9 @@ fn windows(#[case] lookback: u64, #[case] interval: u64, #[case] lag: u64, #[cas
         collection_lag: Duration::from_secs(lag),
         ..AnalysisPolicy::default()
     };
-    let got = refuse_short_windows(&policy, Duration::from_secs(interval));
+    let got = check_lookback(&policy, Duration::from_secs(interval));
     match want {
         None => assert_eq!(got, Ok(())),
-        Some(text) => assert!(got.as_ref().is_err_and(|said| said.ends_with(text)), "{got:?}"),
+        Some(text) => assert!(got.as_ref().is_err_and(|output| output.ends_with(text)), "{got:?}"),
     }
 }

@@ -1,21 +1,21 @@
 //! Comparison with the control group and the baseline.
 
 use super::*;
-use crate::core::analysis::compare::{Comparison, Evidence};
-use crate::core::analysis::policy::{Aggregation, ControlChoice};
-use crate::core::analysis::verdict::{Rule, Verdict, Why, verdict};
+use crate::core::analysis::compare::{Comparison, ComparisonSamples};
+use crate::core::analysis::policy::{Aggregation, ControlMode};
+use crate::core::analysis::verdict::{AggregationRule, InconclusiveReason, Verdict, verdict};
 
-const ANY: Rule = Rule { aggregation: Aggregation::AnyPod, percent: 0 };
-const AVERAGE: Rule = Rule { aggregation: Aggregation::Average, percent: 0 };
+const ANY: AggregationRule = AggregationRule { aggregation: Aggregation::AnyPod, percent: 0 };
+const AVERAGE: AggregationRule = AggregationRule { aggregation: Aggregation::Average, percent: 0 };
 
 /// Judges canary and control states, with an optional baseline.
-fn judge(rule: Rule, now: [&[State]; 2], past: Option<[&[State]; 2]>) -> Verdict {
-    let both = |[a, b]: [&[State]; 2]| [canary(a), control(b)].concat();
+fn judge(rule: AggregationRule, now: [&[SampleState]; 2], past: Option<[&[SampleState]; 2]>) -> Verdict {
+    let both = |[a, b]: [&[SampleState]; 2]| [canary(a), control(b)].concat();
     let (now, past) = (both(now), past.map(both).unwrap_or_default());
-    verdict(rule, &rules(), Evidence { now: &now, past: &past }, false)
+    verdict(rule, &rules(), ComparisonSamples { current: &now, baseline: &past }, false)
 }
 
-fn why(verdict: Verdict) -> Why {
+fn why(verdict: Verdict) -> InconclusiveReason {
     match verdict {
         Verdict::Inconclusive { why } => why,
         Verdict::Pass | Verdict::Fail | Verdict::Skipped => panic!("{verdict:?}"),
@@ -35,10 +35,10 @@ fn above_the_threshold_and_above_the_control_group() {
 
 #[test]
 fn an_already_throttled_workload_that_stays_the_same_passes() {
-    let same: [&[State]; 2] = [&[value(41)], &[value(40), value(42)]];
+    let same: [&[SampleState]; 2] = [&[value(41)], &[value(40), value(42)]];
     assert_eq!(judge(ANY, same, Some(same)), Verdict::Pass);
     // This pod was always busier than the others.
-    let busy: [&[State]; 2] = [&[value(50)], &[value(20), value(20)]];
+    let busy: [&[SampleState]; 2] = [&[value(50)], &[value(20), value(20)]];
     assert_eq!(judge(ANY, busy, Some(busy)), Verdict::Pass);
     // Without its baseline it fails.
     assert_eq!(judge(ANY, busy, None), Verdict::Fail);
@@ -47,49 +47,52 @@ fn an_already_throttled_workload_that_stays_the_same_passes() {
 #[test]
 fn the_baseline_is_corrected_for_control_drift() {
     // The control group rose by 0.20, the canary by 0.45.
-    let past: [&[State]; 2] = [&[value(10)], &[value(0), value(0)]];
+    let past: [&[SampleState]; 2] = [&[value(10)], &[value(0), value(0)]];
     assert_eq!(judge(ANY, [&[value(55)], &[value(20), value(20)]], Some(past)), Verdict::Fail);
     assert_eq!(judge(ANY, [&[value(45)], &[value(20), value(20)]], Some(past)), Verdict::Pass);
 }
 
 #[test]
 fn a_load_spike_in_both_groups_is_inconclusive() {
-    let past: [&[State]; 2] = [&[value(5)], &[value(5), value(5)]];
-    assert_eq!(why(judge(ANY, [&[value(50)], &[value(50), value(52)]], Some(past))), Why::EverybodyMoved);
+    let past: [&[SampleState]; 2] = [&[value(5)], &[value(5), value(5)]];
+    assert_eq!(
+        why(judge(ANY, [&[value(50)], &[value(50), value(52)]], Some(past))),
+        InconclusiveReason::ControlAlsoRose
+    );
 }
 
 #[test]
 fn without_a_control_group_a_rise_is_inconclusive() {
-    let past: [&[State]; 2] = [&[value(5)], &[]];
-    assert_eq!(why(judge(ANY, [&[value(50)], &[]], Some(past))), Why::NoControl { pods: 1 });
-    assert_eq!(why(judge(AVERAGE, [&[value(50)], &[]], Some(past))), Why::NoControl { pods: 1 });
+    let past: [&[SampleState]; 2] = [&[value(5)], &[]];
+    assert_eq!(why(judge(ANY, [&[value(50)], &[]], Some(past))), InconclusiveReason::NoControl { pods: 1 });
+    assert_eq!(why(judge(AVERAGE, [&[value(50)], &[]], Some(past))), InconclusiveReason::NoControl { pods: 1 });
     // Without a control group, the margin over the baseline is 0.30.
     assert_eq!(judge(ANY, [&[value(34)], &[]], Some(past)), Verdict::Pass);
     // Without a baseline either, a value above the threshold is inconclusive.
-    assert_eq!(why(judge(ANY, [&[value(26)], &[]], None)), Why::NoControl { pods: 1 });
+    assert_eq!(why(judge(ANY, [&[value(26)], &[]], None)), InconclusiveReason::NoControl { pods: 1 });
     assert_eq!(judge(ANY, [&[value(24)], &[]], None), Verdict::Pass);
 }
 
 #[test]
 fn a_mostly_unknown_control_group_is_not_used() {
-    let unknown = [value(0), State::NoSeries, State::NoSeries];
-    assert_eq!(why(judge(ANY, [&[value(90)], &unknown], None)), Why::NoControl { pods: 1 });
-    let half = [value(0), State::Idle, State::NoSeries, State::Restarted];
+    let unknown = [value(0), SampleState::NoSeries, SampleState::NoSeries];
+    assert_eq!(why(judge(ANY, [&[value(90)], &unknown], None)), InconclusiveReason::NoControl { pods: 1 });
+    let half = [value(0), SampleState::Idle, SampleState::NoSeries, SampleState::Restarted];
     assert_eq!(judge(ANY, [&[value(90)], &half], None), Verdict::Fail);
 }
 
 #[test]
 fn control_none_is_the_threshold_alone() {
-    let policy = AnalysisPolicy { control: ControlChoice::None, ..policy(&["cpu-throttling"]) };
+    let policy = AnalysisPolicy { control: ControlMode::None, ..policy(&["cpu-throttling"]) };
     let rules = evaluators(&policy).remove(0).rules();
     let now = [canary(&[value(26)]), control(&[value(90)])].concat();
-    assert_eq!(verdict(ANY, &rules, Evidence { now: &now, past: &[] }, false), Verdict::Fail);
+    assert_eq!(verdict(ANY, &rules, ComparisonSamples { current: &now, baseline: &[] }, false), Verdict::Fail);
 }
 
 /// A busy loop cut from 60m to 30m: the ratio moved by -0.10, +0.18 and -0.07, while usage halved each time.
 #[test]
 fn a_saturated_pod_is_judged_by_cpu_usage() {
-    let past: [&[State]; 2] = [&[used(87, 60, 60)], &[used(97, 60, 60), used(95, 58, 60)]];
+    let past: [&[SampleState]; 2] = [&[used(87, 60, 60)], &[used(97, 60, 60), used(95, 58, 60)]];
     let control = [used(90, 58, 60), used(92, 60, 60)];
     assert_eq!(judge(ANY, [&[used(77, 30, 30)], &control], Some(past)), Verdict::Fail);
     assert_eq!(judge(AVERAGE, [&[used(77, 30, 30)], &control], Some(past)), Verdict::Fail);
@@ -106,8 +109,11 @@ fn a_saturated_pod_is_judged_by_cpu_usage() {
 
 #[test]
 fn node_contention_is_inconclusive() {
-    let past: [&[State]; 2] = [&[used(10, 100, 200)], &[used(10, 100, 200)]];
-    assert_eq!(why(judge(ANY, [&[used(0, 60, 100)], &[used(0, 55, 200)]], Some(past))), Why::NodeContended);
+    let past: [&[SampleState]; 2] = [&[used(10, 100, 200)], &[used(10, 100, 200)]];
+    assert_eq!(
+        why(judge(ANY, [&[used(0, 60, 100)], &[used(0, 55, 200)]], Some(past))),
+        InconclusiveReason::NodeContended
+    );
     // Only the canary uses less, which the resize explains, and it is not throttled.
     assert_eq!(judge(ANY, [&[used(0, 60, 100)], &[used(0, 98, 200)]], Some(past)), Verdict::Pass);
     assert_eq!(judge(ANY, [&[used(0, 71, 100)], &[used(0, 69, 200)]], Some(past)), Verdict::Pass);
@@ -115,7 +121,7 @@ fn node_contention_is_inconclusive() {
 
 #[test]
 fn a_new_limit_without_a_baseline_is_compared_with_the_control_group() {
-    let past: [&[State]; 2] = [&[State::NoSeries], &[value(0)]];
+    let past: [&[SampleState]; 2] = [&[SampleState::NoSeries], &[value(0)]];
     assert_eq!(judge(ANY, [&[value(40)], &[value(0)]], Some(past)), Verdict::Fail);
 }
 
@@ -124,9 +130,9 @@ fn the_cutoff_is_the_highest_of_threshold_control_and_baseline() {
     let past = [canary(&[value(30)]), control(&[value(10), value(10)])].concat();
     let now = [canary(&[value(30)]), control(&[value(20), value(20)])].concat();
     let rules = rules();
-    let comparison = Comparison::new(&rules, Evidence { now: &now, past: &past });
+    let comparison = Comparison::new(&rules, ComparisonSamples { current: &now, baseline: &past });
     // Threshold 0.25, control 0.20 + 0.15, baseline 0.30 + 0.10 + 0.15.
-    assert_eq!(comparison.judged[0].line, Decimal::percent(55));
+    assert_eq!(comparison.judged[0].cutoff, Decimal::percent(55));
 }
 
 /// False failures on unchanged pods with ratios near 0.20 and the measured spread (0.037 between pods at W = 60 s). The
@@ -145,10 +151,11 @@ fn unchanged_pods_do_not_fail_beside_a_control_group() {
     };
     let (mut alone, mut beside) = (0, 0);
     for _ in 0..2000 {
-        let mut pods = |n: usize| (0..n).map(|_| State::Measured(Measured::plain(noise(), 20))).collect::<Vec<_>>();
+        let mut pods =
+            |n: usize| (0..n).map(|_| SampleState::Measured(SampleValue::plain(noise(), 20))).collect::<Vec<_>>();
         let (canaries, controls) = (pods(2), pods(8));
         let now = [canary(&canaries), control(&controls)].concat();
-        let evidence = Evidence { now: &now, past: &[] };
+        let evidence = ComparisonSamples { current: &now, baseline: &[] };
         alone += usize::from(verdict(ANY, &absolute(), evidence, false) == Verdict::Fail);
         beside += usize::from(verdict(ANY, &rules(), evidence, false) == Verdict::Fail);
     }

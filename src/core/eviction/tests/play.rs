@@ -5,25 +5,25 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::rules;
-use crate::core::eviction::case::Case;
+use crate::core::eviction::case::PodEviction;
 use crate::core::eviction::controller::relevant;
-use crate::core::eviction::evictor::EvictAnswer;
-use crate::core::eviction::objects::{Ended, EvictionView, Target, TargetPod, Turn};
+use crate::core::eviction::evictor::EvictResponse;
+use crate::core::eviction::objects::{EvictionView, PodTermination, ResponderState, Target, TargetPod};
 use crate::core::eviction::order::Responder;
-use crate::core::eviction::seen::World;
+use crate::core::eviction::seen::EvictionCache;
 use crate::core::eviction::unstored;
-use crate::core::eviction::write::{Report, Write};
+use crate::core::eviction::write::{ResponderReport, Write};
 use crate::core::pod::PodUid;
 use crate::core::time::after;
 
 pub(super) const A: &str = "a.example.com/x";
 pub(super) const B: &str = "b.example.com/x";
 
-pub(in crate::core::eviction) struct Play {
-    pub world: World,
-    pub case: Case,
+pub(in crate::core::eviction) struct EvictionHarness {
+    pub cache: EvictionCache,
+    pub pod_eviction: PodEviction,
     /// Another operator driving the same pod's eviction.
-    pub rival: Option<Case>,
+    pub other_driver: Option<PodEviction>,
     pub now: Timestamp,
     /// Whether the eviction subresource rejects requests.
     pub blocked: bool,
@@ -42,33 +42,33 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
         version: "1".into(),
         node: Some("node-1".into()),
         owner_uid: None,
-        keeper: None,
+        controller: None,
         job: None,
-        scratch: Vec::new(),
+        empty_dirs: Vec::new(),
         unschedulable: None,
         labels: [("app".to_owned(), "web".to_owned())].into(),
         ready: true,
-        ended: None,
+        terminated: None,
         deleting_at: None,
         has_finalizers: false,
         responders: responders
             .iter()
             .map(|(name, priority)| Responder { name: (*name).into(), priority: *priority })
             .collect(),
-        in_group: false,
+        has_scheduling_group: false,
     }
 }
 
-impl Play {
+impl EvictionHarness {
     /// Starts evicting a pod with these responders.
     pub(in crate::core::eviction) fn begin(responders: &[(&str, i32)]) -> Self {
         let now = "2026-12-01T10:00:00Z".parse().unwrap();
-        let mut world = World::default();
-        world.see_pod(pod(responders), now);
+        let mut cache = EvictionCache::default();
+        cache.update_pod(pod(responders), now);
         let mut play = Self {
-            world,
-            case: Case::new(target(), "me@here"),
-            rival: None,
+            cache,
+            pod_eviction: PodEviction::new(target(), "me@here"),
+            other_driver: None,
             now,
             blocked: false,
             tries: Vec::new(),
@@ -81,33 +81,33 @@ impl Play {
 
     /// Simulates a crash and restart.
     pub(super) fn restart(&mut self) {
-        let case = Case::new(target(), "me@here").begin();
-        self.case = case.drive(&self.world.of(&target(), self.now));
+        let case = PodEviction::new(target(), "me@here").start();
+        self.pod_eviction = case.drive(&self.cache.observe(&target(), self.now));
     }
 
     /// Adds a second requester that also drives.
-    pub(super) fn add_rival(&mut self) {
-        let case = Case::new(target(), "you@there").begin();
-        self.rival = Some(case.drive(&self.world.of(&target(), self.now)));
+    pub(super) fn add_other_driver(&mut self) {
+        let case = PodEviction::new(target(), "you@there").start();
+        self.other_driver = Some(case.drive(&self.cache.observe(&target(), self.now)));
     }
 
     /// Runs one step. Returns `false` if nothing was written.
     pub(super) fn step(&mut self) -> bool {
-        let Some(rival) = self.rival.take() else { return self.step_one() };
+        let Some(rival) = self.other_driver.take() else { return self.step_one() };
         let has_written = self.step_one();
-        let own = std::mem::replace(&mut self.case, rival);
+        let own = std::mem::replace(&mut self.pod_eviction, rival);
         let has_rival_written = self.step_one();
-        self.rival = Some(std::mem::replace(&mut self.case, own));
+        self.other_driver = Some(std::mem::replace(&mut self.pod_eviction, own));
         has_written || has_rival_written
     }
 
     fn step_one(&mut self) -> bool {
-        let step = self.case.clone().step(&self.world.of(&self.case.target, self.now));
+        let step = self.pod_eviction.clone().reconcile(&self.cache.observe(&self.pod_eviction.target, self.now));
         assert_eq!(step.yielded_to, None);
-        self.case = step.case;
+        self.pod_eviction = step.eviction;
         let Some(write) = step.next.write else { return false };
-        rules::check(&self.world, &write, self.now);
-        if !unstored::apply(&mut self.world, &write, self.now) {
+        rules::check(&self.cache, &write, self.now);
+        if !unstored::apply(&mut self.cache, &write, self.now) {
             self.try_to_evict();
         }
         true
@@ -117,15 +117,18 @@ impl Play {
         self.tries.push(self.now);
         let answer = if self.blocked {
             let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
-            EvictAnswer::Refused { message, retry_after: None }
-        } else if self.world.of(&self.case.target, self.now).pod.pod().is_none() {
-            EvictAnswer::Gone
+            EvictResponse::Refused { message, retry_after: None }
+        } else if self.cache.observe(&self.pod_eviction.target, self.now).pod.pod().is_none() {
+            EvictResponse::Gone
         } else {
             let now = self.now;
             self.change_pod(|pod| pod.deleting_at = Some(after(now, Duration::from_secs(1))));
-            EvictAnswer::Accepted
+            EvictResponse::Accepted
         };
-        self.case = self.case.clone().answered(&answer, &self.world.of(&self.case.target, self.now));
+        self.pod_eviction = self
+            .pod_eviction
+            .clone()
+            .on_evict_response(&answer, &self.cache.observe(&self.pod_eviction.target, self.now));
     }
 
     /// Steps until there are no more writes.
@@ -153,36 +156,38 @@ impl Play {
     }
 
     pub(super) fn change_pod(&mut self, change: impl FnOnce(&mut TargetPod)) {
-        let Some(mut pod) = self.world.of(&target(), self.now).pod.pod().cloned() else { return };
+        let Some(mut pod) = self.cache.observe(&target(), self.now).pod.pod().cloned() else { return };
         self.version += 1;
         pod.version = self.version.to_string().into();
         change(&mut pod);
-        self.world.see_pod(pod, self.now);
+        self.cache.update_pod(pod, self.now);
     }
 
     /// Terminates all containers.
     pub(super) fn end_pod(&mut self) {
         let at = Some(self.now);
-        self.change_pod(|pod| pod.ended = Some(Ended { phase: "Failed", at }));
+        self.change_pod(|pod| pod.terminated = Some(PodTermination { phase: "Failed", at }));
     }
 
     pub(super) fn remove_pod(&mut self) {
-        self.world.lose_pod(&target().uid, self.now);
+        self.cache.remove_pod(&target().uid, self.now);
     }
 
     /// The relevant `Eviction`.
     pub(super) fn eviction(&self) -> Option<&EvictionView> {
-        relevant(self.world.of(&self.case.target, self.now).evictions)
+        relevant(self.cache.observe(&self.pod_eviction.target, self.now).evictions)
     }
 
     /// Reports as `name` if it is active; the API server rejects reports from other responders.
     pub(super) fn report(&mut self, name: &str, completes: bool) {
         let Some(eviction) = self.eviction().filter(|eviction| !eviction.is_final()) else { return };
-        let Some(entry) = eviction.responder(name).filter(|entry| entry.turn == Turn::Active) else { return };
+        let Some(entry) = eviction.responder(name).filter(|entry| entry.state == ResponderState::Active) else {
+            return;
+        };
         if entry.completed_at.is_some() {
             return;
         }
-        let report = Report {
+        let report = ResponderReport {
             name: name.into(),
             started_at: None,
             heartbeat_at: Some(self.now),
@@ -191,20 +196,20 @@ impl Play {
             message: "at work".to_owned(),
         };
         let write = Write::Report { eviction: eviction.into(), report };
-        unstored::apply(&mut self.world, &write, self.now);
+        unstored::apply(&mut self.cache, &write, self.now);
     }
 
     /// One letter per responder state, then the reason of the deciding condition: `DAI AwaitingEviction`.
     pub(super) fn shape(&self) -> String {
         let Some(eviction) = self.eviction() else { return "none".to_owned() };
-        let letter = |turn: Turn| match turn {
-            Turn::Inactive => 'I',
-            Turn::Active => 'A',
-            Turn::Interrupted => 'X',
-            Turn::Canceled => 'C',
-            Turn::Completed => 'D',
+        let letter = |turn: ResponderState| match turn {
+            ResponderState::Inactive => 'I',
+            ResponderState::Active => 'A',
+            ResponderState::Interrupted => 'X',
+            ResponderState::Canceled => 'C',
+            ResponderState::Completed => 'D',
         };
-        let turns = eviction.responders.iter().map(|responder| letter(responder.turn)).collect::<String>();
+        let turns = eviction.responders.iter().map(|responder| letter(responder.state)).collect::<String>();
         let conditions = &eviction.conditions;
         let telling = if conditions.has_failed() { &conditions.failed } else { &conditions.evicted };
         format!("{turns} {}", telling.as_ref().map_or("", |condition| &*condition.reason))

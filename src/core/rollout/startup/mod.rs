@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use super::cause::Cause;
 use super::event::{Event, Level};
-use super::observation::{Observation, WorkloadSighting};
-use super::outcome::Ending;
-use super::step::{Out, Rollout, warning};
+use super::observation::{Observation, ObservedWorkload};
+use super::outcome::RunOutcome;
+use super::step::{PendingOutput, Rollout, warning};
 use super::waiting::{WaitReason, WaitingOn};
-use crate::core::adopt::Progress;
+use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, Stage};
 use crate::core::pod::PodView;
-use crate::core::resources::{ContainerResources, carries, common, words};
-use crate::core::startup::monitor::Monitor;
+use crate::core::resources::{ContainerResources, contains_values, format_values, restrict_to_keys};
+use crate::core::startup::monitor::StartupMonitor;
 use crate::core::startup::trial::{Action, Request, Response, pod_name};
 use crate::core::startup::{StartupCheck, StartupMode};
-use crate::core::time::Steady;
+use crate::core::time::ConnectedInstant;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -28,18 +28,18 @@ pub(super) struct StartupState {
     /// At most one request is in flight.
     in_flight: bool,
     /// The last request, and when it was sent.
-    last_request: Option<(Action, Steady)>,
+    last_request: Option<(Action, ConnectedInstant)>,
     response: Option<Response>,
     /// Until then, a create that got no response may still take effect.
-    lost_create_until: Option<Steady>,
+    lost_create_until: Option<ConnectedInstant>,
     phase: PhaseState,
 }
 
 /// Reset whenever the check enters a new phase.
 #[derive(Clone, Debug, Default)]
 struct PhaseState {
-    since: Option<Steady>,
-    monitor: Option<Monitor>,
+    since: Option<ConnectedInstant>,
+    monitor: Option<StartupMonitor>,
     /// This phase has issued its one create, eviction or deletion.
     has_acted: bool,
 }
@@ -48,7 +48,7 @@ impl StartupState {
     pub(super) fn receive(&mut self, observation: &Observation<'_>) {
         let Some(response) = &observation.startup else { return };
         if let Response::Lost(_) = response {
-            self.lost_create_until = Some(observation.steady + super::pod::SERVER_FORGETS);
+            self.lost_create_until = Some(observation.connected_now + super::pod::SERVER_REQUEST_TIMEOUT);
         }
         (self.in_flight, self.response) = (false, Some(response.clone()));
     }
@@ -57,23 +57,23 @@ impl StartupState {
         self.phase = PhaseState::default();
     }
 
-    fn timed_out(&mut self, timeout: Duration, observation: &Observation<'_>, out: &mut Out) -> bool {
-        out.limits.over(*self.phase.since.get_or_insert(observation.steady), timeout)
+    fn timed_out(&mut self, timeout: Duration, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+        out.deadlines.has_elapsed(*self.phase.since.get_or_insert(observation.connected_now), timeout)
     }
 
-    fn monitor(&mut self, pod: &PodView, now: Steady) -> &mut Monitor {
+    fn monitor(&mut self, pod: &PodView, now: ConnectedInstant) -> &mut StartupMonitor {
         self.phase.monitor.take_if(|monitor| monitor.uid != pod.uid);
-        self.phase.monitor.get_or_insert_with(|| Monitor::new(pod, now))
+        self.phase.monitor.get_or_insert_with(|| StartupMonitor::new(pod, now))
     }
 }
 
 impl Rollout {
     /// Advances the check and returns whether anything changed, or `None` if the check does not block the run.
-    pub(super) fn advance_startup(&mut self, observation: &Observation<'_>, out: &mut Out) -> Option<bool> {
-        let is_present = matches!(observation.workload, WorkloadSighting::Present(_));
+    pub(super) fn advance_startup(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
+        let is_present = matches!(observation.workload, ObservedWorkload::Present(_));
         let check = self.run.startup.clone().filter(|_| is_present && !self.run.is_rolling_back());
         // `adopt --verify-startup` for values that are in the template already.
-        let is_adopted = matches!(self.run.adoption, Some(Progress::Over(_)));
+        let is_adopted = matches!(self.run.adoption, Some(AdoptionState::Finished(_)));
         match check {
             Some(StartupCheck::Pending { mode: StartupMode::Pod }) => {
                 return Some(self.run_trial(None, observation, out));
@@ -88,7 +88,7 @@ impl Rollout {
             Some(StartupCheck::Inconclusive { message }) if matches!(self.run.stage, Stage::Persisting { .. }) => {
                 out.events.push(warning(Cause::StartupInconclusive { message }.to_string()));
                 self.end(
-                    if is_adopted { Ending::Persisted } else { Ending::ValidatedWithoutPersistence },
+                    if is_adopted { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence },
                     observation.now,
                     out,
                 );
@@ -104,21 +104,21 @@ impl Rollout {
         Some(true)
     }
 
-    fn enter_phase(&mut self, check: StartupCheck, observation: &Observation<'_>, out: &mut Out) {
+    fn enter_phase(&mut self, check: StartupCheck, observation: &Observation<'_>, out: &mut PendingOutput) {
         self.startup.reset_phase();
         self.record(out, Entry::Startup { check }, observation.now);
     }
 
     /// Sends a request. The same one is repeated at most once per poll interval.
-    fn request(&mut self, action: Action, observation: &Observation<'_>, out: &mut Out) {
+    fn request(&mut self, action: Action, observation: &Observation<'_>, out: &mut PendingOutput) {
         let last = self.startup.last_request.as_ref();
         if self.startup.in_flight
-            || last.is_some_and(|(last, at)| *last == action && !out.limits.over(*at, POLL_INTERVAL))
+            || last.is_some_and(|(last, at)| *last == action && !out.deadlines.has_elapsed(*at, POLL_INTERVAL))
         {
             return;
         }
         self.startup.in_flight = true;
-        self.startup.last_request = Some((action.clone(), observation.steady));
+        self.startup.last_request = Some((action.clone(), observation.connected_now));
         out.startup = Some(Request {
             workload: self.workload.clone(),
             workload_uid: self.run.started.workload_uid.clone(),
@@ -138,7 +138,7 @@ impl Rollout {
                 WaitReason::Startup { pod: pod() }
             }
             _ if self.run.has_trial_pod => WaitReason::TrialDeletion { pod: pod() },
-            Some(StartupCheck::Replacing(replacement)) if self.sum.open == 0 => {
+            Some(StartupCheck::Replacing(replacement)) if self.counts.restoring == 0 => {
                 match replace::new_pods(replacement, observation).first() {
                     Some(pod) => WaitReason::Startup { pod: pod.name.clone() },
                     None => WaitReason::Replacement { pod: replacement.pod.clone() },
@@ -146,7 +146,7 @@ impl Rollout {
             }
             Some(_) | None => return None,
         };
-        let since = self.startup.phase.since.map_or(self.run.last_entry_at, |since| observation.wall(since));
+        let since = self.startup.phase.since.map_or(self.run.last_entry_at, |since| observation.wall_time(since));
         Some(WaitingOn { reason, since, until: None })
     }
 }
@@ -154,8 +154,13 @@ impl Rollout {
 /// A pod that was created with other values, as by a mutating webhook, says nothing about these.
 fn wrong_values(pod: &PodView, values: &ContainerResources) -> Option<String> {
     let actual = pod.desired_of(values.keys());
-    (!carries(&actual, values))
-        .then(|| format!("pod {} was created with other values ({})", pod.name, words(&common(&actual, values))))
+    (!contains_values(&actual, values)).then(|| {
+        format!(
+            "pod {} was created with other values ({})",
+            pod.name,
+            format_values(&restrict_to_keys(&actual, values))
+        )
+    })
 }
 
 fn notice(message: &str) -> Event {

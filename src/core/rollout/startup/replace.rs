@@ -2,17 +2,17 @@
 
 use super::{notice, wrong_values};
 use crate::core::eviction::objects::Target;
-use crate::core::journal::{Entry, TakenPod};
+use crate::core::journal::{Entry, SelectedPod};
 use crate::core::pod::PodView;
-use crate::core::resources::carries;
+use crate::core::resources::contains_values;
 use crate::core::rollout::cause::Cause;
-use crate::core::rollout::observation::{Observation, WorkloadSighting};
-use crate::core::rollout::outcome::Ending;
-use crate::core::rollout::pod::Stand;
+use crate::core::rollout::observation::{Observation, ObservedWorkload};
+use crate::core::rollout::outcome::RunOutcome;
+use crate::core::rollout::pod::PodProgress;
 use crate::core::rollout::result::current_template;
-use crate::core::rollout::step::{Out, Rollout, warning};
+use crate::core::rollout::step::{PendingOutput, Rollout, warning};
 use crate::core::selection::stable_order;
-use crate::core::startup::monitor::Verdict;
+use crate::core::startup::monitor::StartupVerdict;
 use crate::core::startup::trial::{Action, Response};
 use crate::core::startup::{Replacement, StartupCheck, StartupFailure, StartupMode};
 use crate::core::{health, resize};
@@ -22,7 +22,7 @@ pub(super) fn new_pods<'a>(replacement: &Replacement, observation: &Observation<
     let mut pods = observation
         .pods
         .values()
-        .filter(|pod| replacement.is_new(pod) && resize::gone(pod).is_none())
+        .filter(|pod| replacement.is_new(pod) && resize::gone_reason(pod).is_none())
         .collect::<Vec<_>>();
     pods.sort_by_key(|pod| pod.created_at);
     pods
@@ -34,15 +34,15 @@ fn target(pod: &PodView) -> Target {
 
 impl Rollout {
     /// The template has the values: ends the run, unless a pod has to be replaced first.
-    pub(in crate::core::rollout) fn finish_adoption(&mut self, observation: &Observation<'_>, out: &mut Out) {
+    pub(in crate::core::rollout) fn finish_adoption(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         if self.run.startup != Some(StartupCheck::Pending { mode: StartupMode::Replace }) {
-            return self.end(Ending::Persisted, observation.now, out);
+            return self.end(RunOutcome::Persisted, observation.now, out);
         }
         // A signal that was deferred while the workload was paused.
-        if let Some(stop) = self.adopting.stop.take() {
+        if let Some(stop) = self.adopting.deferred_stop.take() {
             return self.stop(stop, observation);
         }
-        let running = observation.pods.values().filter(|pod| resize::gone(pod).is_none()).map(|pod| &pod.uid);
+        let running = observation.pods.values().filter(|pod| resize::gone_reason(pod).is_none()).map(|pod| &pod.uid);
         let order = stable_order(&self.run.started.workload_uid, running);
         // Evicting a pod that is not ready costs no availability.
         let Some(pod) = order.iter().map(|uid| &observation.pods[uid]).min_by_key(|pod| pod.is_ready()) else {
@@ -56,14 +56,19 @@ impl Rollout {
         &mut self,
         replacement: &Replacement,
         observation: &Observation<'_>,
-        out: &mut Out,
+        out: &mut PendingOutput,
     ) -> bool {
         let policy = self.run.started.policy.clone();
         let timed_out = self.startup.timed_out(policy.deferred_timeout.max(policy.resize_timeout), observation, out);
-        let old = observation.pods.get(&replacement.uid).filter(|pod| resize::gone(pod).is_none());
+        let old = observation.pods.get(&replacement.uid).filter(|pod| resize::gone_reason(pod).is_none());
         let verdict = match (new_pods(replacement, observation).first(), old) {
-            (Some(pod), _) => wrong_values(pod, &self.run.started.target).map(Verdict::Blocked).or_else(|| {
-                self.startup.monitor(pod, observation.steady).observe(pod, &policy, observation.steady, &mut out.limits)
+            (Some(pod), _) => wrong_values(pod, &self.run.started.target).map(StartupVerdict::Blocked).or_else(|| {
+                self.startup.monitor(pod, observation.connected_now).observe(
+                    pod,
+                    &policy,
+                    observation.connected_now,
+                    &mut out.deadlines,
+                )
             }),
             (None, Some(old)) if !self.startup.phase.has_acted => {
                 self.startup.phase.has_acted = true;
@@ -72,40 +77,43 @@ impl Rollout {
                 None
             }
             (None, Some(old)) => {
-                timed_out.then(|| Verdict::Blocked(format!("pod {} could not be evicted in time", old.name)))
+                timed_out.then(|| StartupVerdict::Blocked(format!("pod {} could not be evicted in time", old.name)))
             }
-            (None, None) => timed_out
-                .then(|| Verdict::Blocked(format!("no replacement for pod {} was created in time", replacement.pod))),
+            (None, None) => timed_out.then(|| {
+                StartupVerdict::Blocked(format!("no replacement for pod {} was created in time", replacement.pod))
+            }),
         };
         match verdict {
             None => return false,
-            Some(Verdict::Started) => {
+            Some(StartupVerdict::Started) => {
                 out.events.push(notice("passed: the replacement pod started and stayed ready"));
                 self.enter_phase(StartupCheck::Passed, observation, out);
-                self.end(Ending::Persisted, observation.now, out);
+                self.end(RunOutcome::Persisted, observation.now, out);
             }
-            Some(Verdict::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
-            Some(Verdict::Blocked(message)) => self.roll_back(Cause::StartupInconclusive { message }, observation, out),
+            Some(StartupVerdict::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
+            Some(StartupVerdict::Blocked(message)) => {
+                self.roll_back(Cause::StartupInconclusive { message }, observation, out)
+            }
         }
         true
     }
 
     /// The part of a rollback that restores the replacement, after the template. Returns whether anything changed, or `None` when done.
-    /// `keeps`: the run was aborted, so nothing is resized.
+    /// `is_abort`: the run was aborted, so nothing is resized.
     pub(in crate::core::rollout) fn restore_replacement(
         &mut self,
         cause: &Cause,
-        keeps: bool,
+        is_abort: bool,
         observation: &Observation<'_>,
-        out: &mut Out,
+        out: &mut PendingOutput,
     ) -> Option<bool> {
-        let (Some(StartupCheck::Replacing(replacement)), WorkloadSighting::Present(_)) =
+        let (Some(StartupCheck::Replacing(replacement)), ObservedWorkload::Present(_)) =
             (&self.run.startup, observation.workload)
         else {
             return None;
         };
         let pods = new_pods(replacement, observation);
-        if !keeps {
+        if !is_abort {
             self.resize_back(&pods, observation, out);
         }
         let pod = pods.first().copied();
@@ -116,7 +124,7 @@ impl Rollout {
         let Some(check) = self.attribute(failure, pod, observation, out) else { return Some(false) };
         if let StartupCheck::Inconclusive { message } = &check {
             let cause = Cause::StartupInconclusive { message: message.clone() };
-            self.record(out, Entry::RollbackStarted { cause, keeps }, observation.now);
+            self.record(out, Entry::RollbackStarted { cause, is_abort }, observation.now);
         } else {
             out.entries.push(Entry::Denied { revision: self.run.started.revision.clone(), cause: cause.clone() });
         }
@@ -129,10 +137,10 @@ impl Rollout {
     }
 
     /// Adds pods that were created with the new values to the rollback. Under GitOps, the template keeps creating such pods.
-    fn resize_back(&mut self, pods: &[&PodView], observation: &Observation<'_>, out: &mut Out) {
-        let pods = pods.iter().filter(|pod| !self.run.intents.contains_key(&pod.uid) && self.has_new_values(pod));
+    fn resize_back(&mut self, pods: &[&PodView], observation: &Observation<'_>, out: &mut PendingOutput) {
+        let pods = pods.iter().filter(|pod| !self.run.pods.contains_key(&pod.uid) && self.has_new_values(pod));
         let pods = pods
-            .map(|pod| TakenPod {
+            .map(|pod| SelectedPod {
                 uid: pod.uid.clone(),
                 name: pod.name.clone(),
                 baseline: 0,
@@ -142,26 +150,30 @@ impl Rollout {
         if pods.is_empty() {
             return;
         }
-        let Some(baseline) = self.run.baseline_blocks().into_iter().next() else { return };
+        let Some(baseline) = self.run.distinct_baselines().into_iter().next() else { return };
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect();
         let step = self.run.started.policy.steps.shares().len() - 1;
-        self.record(out, Entry::Taken { step, wanted: pods.len(), blocks: vec![baseline], pods }, observation.now);
-        self.look_at(uids, observation, out);
+        self.record(
+            out,
+            Entry::PodsSelected { step, wanted: pods.len(), baselines: vec![baseline], pods },
+            observation.now,
+        );
+        self.reconcile_pods(uids, observation, out);
     }
 
     /// Deletes a replacement that is down, if the template is restored. Unlike a resize, this skips the crash loop backoff and works on
     /// every Kubernetes version. Returns whether the deletion is in progress.
-    fn recreate(&mut self, pod: &PodView, observation: &Observation<'_>, out: &mut Out) -> bool {
+    fn recreate(&mut self, pod: &PodView, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         if let Some(Response::Rejected(error)) = self.startup.response.take() {
             out.events.push(warning(format!("cannot delete pod {}: {error}", pod.name)));
             self.startup.last_request = None;
         }
         let action = Action::DeleteReplacement(target(pod));
         if !self.startup.phase.has_acted {
-            let was_affected = self.run.intents.contains_key(&pod.uid) || self.has_new_values(pod);
+            let was_affected = self.run.pods.contains_key(&pod.uid) || self.has_new_values(pod);
             if !was_affected
                 || pod.is_ready()
-                || carries(&current_template(self, observation), &self.run.started.target)
+                || contains_values(&current_template(self, observation), &self.run.started.target)
             {
                 return false;
             }
@@ -180,30 +192,31 @@ impl Rollout {
         failure: &StartupFailure,
         pod: Option<&PodView>,
         observation: &Observation<'_>,
-        out: &mut Out,
+        out: &mut PendingOutput,
     ) -> Option<StartupCheck> {
-        let (policy, now) = (self.run.started.policy.clone(), observation.steady);
+        let (policy, now) = (self.run.started.policy.clone(), observation.connected_now);
         let Some(pod) = pod else {
             let timed_out = self.startup.timed_out(policy.resize_timeout, observation, out);
             return timed_out.then(|| StartupCheck::control_failed(failure, "it was not created in time"));
         };
-        let is_resized = self.run.intents.contains_key(&pod.uid);
+        let is_resized = self.run.pods.contains_key(&pod.uid);
         let monitor = self.startup.monitor(pod, now);
         let verdict = if is_resized {
-            monitor.observe_readiness(pod, &policy, now, &mut out.limits)
+            monitor.observe_readiness(pod, &policy, now, &mut out.deadlines)
         } else {
-            monitor.observe(pod, &policy, now, &mut out.limits)
+            monitor.observe(pod, &policy, now, &mut out.deadlines)
         };
         let problem = match verdict? {
-            Verdict::Started => return Some(StartupCheck::Failed(failure.clone())),
-            Verdict::Failed(control) => control.to_string(),
-            Verdict::Blocked(message) => message,
+            StartupVerdict::Started => return Some(StartupCheck::Failed(failure.clone())),
+            StartupVerdict::Failed(control) => control.to_string(),
+            StartupVerdict::Blocked(message) => message,
         };
         if let Some(state) = self.pods.get_mut(&pod.uid).filter(|_| is_resized) {
-            state.stand = Stand::Kept("still down after the resize; delete it once the template is reverted".into());
+            state.progress =
+                PodProgress::NotRestored("still down after the resize; delete it once the template is reverted".into());
         }
         // An older kubelet may keep the lower memory limit of a crash-looping pod (docs/resize.md), so such a pod is no control.
-        let raises_limit = self.run.intents.get(&pod.uid).is_some_and(|intent| {
+        let raises_limit = self.run.pods.get(&pod.uid).is_some_and(|intent| {
             let change = self.run.started.target.get(&failure.container).zip(intent.baseline.get(&failure.container));
             change.is_some_and(|(new, old)| resize::raises_memory_limit(new, old))
         });

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use super::{notice, wrong_values};
-use crate::core::adopt::{Progress, with_live_requests};
+use crate::core::adopt::{AdoptionState, with_live_requests};
 use crate::core::journal::{Entry, Stage};
 use crate::core::persist::with_earlier;
-use crate::core::resources::{ContainerResources, carries};
+use crate::core::resources::{ContainerResources, contains_values};
 use crate::core::rollout::observation::Observation;
-use crate::core::rollout::outcome::Stop;
+use crate::core::rollout::outcome::StopReason;
 use crate::core::rollout::result::current_template;
-use crate::core::rollout::step::{Out, Rollout, warning};
-use crate::core::startup::monitor::{Verdict, max_duration};
+use crate::core::rollout::step::{PendingOutput, Rollout, warning};
+use crate::core::startup::monitor::{StartupVerdict, max_duration};
 use crate::core::startup::trial::{Action, Response};
 use crate::core::startup::{StartupCheck, StartupFailure};
-use crate::core::time::{Steady, after, elapsed};
+use crate::core::time::{ConnectedInstant, after, elapsed};
 
 /// Added to `activeDeadlineSeconds`, so that the verdict comes before the kubelet stops the pod.
 const DEADLINE_MARGIN: Duration = Duration::from_secs(30);
@@ -27,46 +27,51 @@ impl Rollout {
         &mut self,
         failure: Option<StartupFailure>,
         observation: &Observation<'_>,
-        out: &mut Out,
+        out: &mut PendingOutput,
     ) -> bool {
         if !self.run.has_trial_pod {
             self.record(out, Entry::TrialPodRequested, observation.now);
         }
         let Some(verdict) = self.poll_trial(failure.is_some(), observation, out) else { return false };
         let check = match (failure, verdict) {
-            (None, Verdict::Started) => {
+            (None, StartupVerdict::Started) => {
                 out.events.push(notice("passed: the trial pod started and stayed ready"));
                 StartupCheck::Passed
             }
-            (None, Verdict::Failed(failure)) => {
+            (None, StartupVerdict::Failed(failure)) => {
                 out.events.push(notice(&failure.to_string()));
                 StartupCheck::Control(failure)
             }
-            (None, Verdict::Blocked(message)) => StartupCheck::Inconclusive { message },
-            (Some(failure), Verdict::Started) => StartupCheck::Failed(failure),
-            (Some(failure), Verdict::Failed(control)) => {
+            (None, StartupVerdict::Blocked(message)) => StartupCheck::Inconclusive { message },
+            (Some(failure), StartupVerdict::Started) => StartupCheck::Failed(failure),
+            (Some(failure), StartupVerdict::Failed(control)) => {
                 StartupCheck::control_failed(&failure, &format!("it {}", control.message))
             }
-            (Some(failure), Verdict::Blocked(message)) => StartupCheck::control_failed(&failure, &message),
+            (Some(failure), StartupVerdict::Blocked(message)) => StartupCheck::control_failed(&failure, &message),
         };
         self.enter_phase(check, observation, out);
         true
     }
 
     /// Each phase first deletes any earlier trial pod, so that the verdict is about a start that this process has watched.
-    fn poll_trial(&mut self, is_control: bool, observation: &Observation<'_>, out: &mut Out) -> Option<Verdict> {
+    fn poll_trial(
+        &mut self,
+        is_control: bool,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Option<StartupVerdict> {
         let (policy, name) = (self.run.started.policy.clone(), self.trial_pod_name());
         let timed_out = self.startup.timed_out(policy.resize_timeout, observation, out);
         let is_created = self.startup.phase.monitor.is_some();
-        let blocked = |message| Some(Verdict::Blocked(message));
+        let blocked = |message| Some(StartupVerdict::Blocked(message));
         match self.startup.response.take() {
             Some(Response::Found { pod, unschedulable }) => {
                 if let Some(message) = wrong_values(&pod, &self.run.started.target).filter(|_| !is_control) {
                     return blocked(message);
                 }
-                let monitor = self.startup.monitor(&pod, observation.steady);
-                match (monitor.observe(&pod, &policy, observation.steady, &mut out.limits), unschedulable) {
-                    (Some(Verdict::Blocked(message)), Some(why)) => return blocked(format!("{message}: {why}")),
+                let monitor = self.startup.monitor(&pod, observation.connected_now);
+                match (monitor.observe(&pod, &policy, observation.connected_now, &mut out.deadlines), unschedulable) {
+                    (Some(StartupVerdict::Blocked(message)), Some(why)) => return blocked(format!("{message}: {why}")),
                     (Some(verdict), _) => return Some(verdict),
                     (None, _) => {}
                 }
@@ -90,7 +95,7 @@ impl Rollout {
         None
     }
 
-    fn create_trial(&mut self, is_control: bool, observation: &Observation<'_>, out: &mut Out) {
+    fn create_trial(&mut self, is_control: bool, observation: &Observation<'_>, out: &mut PendingOutput) {
         let (values, which) = if is_control {
             (self.control_values(observation), "old values, for comparison")
         } else {
@@ -112,19 +117,19 @@ impl Rollout {
             .filter(|pod| !pod.terminating)
             .map(|pod| pod.desired_of(target.keys()))
             .collect::<Vec<_>>();
-        with_live_requests(with_earlier(target, &live, &self.earlier), &template, observation.pods.values())
+        with_live_requests(with_earlier(target, &live, &self.earlier_values), &template, observation.pods.values())
     }
 
     /// The template as it is or, if that has the new values already, the pods' baseline.
     fn control_values(&self, observation: &Observation<'_>) -> ContainerResources {
-        let is_adopted = carries(&current_template(self, observation), &self.run.started.target);
-        self.run.baseline_blocks().into_iter().next().filter(|_| is_adopted).unwrap_or_default()
+        let is_adopted = contains_values(&current_template(self, observation), &self.run.started.target);
+        self.run.distinct_baselines().into_iter().next().filter(|_| is_adopted).unwrap_or_default()
     }
 
     /// Waits until the pod is gone, because it holds quota and node capacity that the resize may need.
-    pub(super) fn delete_trial(&mut self, observation: &Observation<'_>, out: &mut Out) -> bool {
+    pub(super) fn delete_trial(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let timed_out = self.startup.timed_out(self.run.started.policy.resize_timeout, observation, out);
-        let may_appear = self.startup.lost_create_until.is_some_and(|until| !out.limits.reached(until));
+        let may_appear = self.startup.lost_create_until.is_some_and(|until| !out.deadlines.reached(until));
         // A response to an earlier create or get says nothing about the deletion.
         match self.startup.response.take().filter(|_| self.is_deleting_trial()) {
             Some(Response::NotFound) if !may_appear => {}
@@ -146,15 +151,19 @@ impl Rollout {
 
     fn stop_with_trial(&mut self, error: &str, observation: &Observation<'_>) -> bool {
         self.stop(
-            Stop::Refused { message: format!("cannot delete trial pod {}: {error}", self.trial_pod_name()) },
+            StopReason::Refused { message: format!("cannot delete trial pod {}: {error}", self.trial_pod_name()) },
             observation,
         );
         false
     }
 
     /// The time of the check does not count against `adopt --hold-timeout`.
-    pub(in crate::core::rollout) fn restart_hold_timeout(&mut self, observation: &Observation<'_>, out: &mut Out) {
-        if let (Stage::Persisting { since }, Some(Progress::Wanted { until: Some(until) })) =
+    pub(in crate::core::rollout) fn restart_hold_timeout(
+        &mut self,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) {
+        if let (Stage::Persisting { since }, Some(AdoptionState::Requested { until: Some(until) })) =
             (&self.run.stage, &self.run.adoption)
         {
             let until = Some(after(observation.now, elapsed(*since, *until)));
@@ -173,11 +182,11 @@ impl Rollout {
     /// Best-effort deletion by a process that has been stopping `since` then. Returns whether it may exit.
     pub(in crate::core::rollout) fn delete_trial_on_stop(
         &mut self,
-        since: Steady,
+        since: ConnectedInstant,
         observation: &Observation<'_>,
-        out: &mut Out,
+        out: &mut PendingOutput,
     ) -> bool {
-        if !self.run.has_trial_pod || observation.blind.is_some() || out.limits.over(since, STOP_TIMEOUT) {
+        if !self.run.has_trial_pod || observation.outage.is_some() || out.deadlines.has_elapsed(since, STOP_TIMEOUT) {
             return true;
         }
         if !self.is_deleting_trial() {

@@ -5,33 +5,33 @@ mod play;
 
 use std::time::Duration;
 
-use kapr::core::eviction::outcome::{Fate, Outcome};
+use kapr::core::eviction::outcome::{Outcome, PodEvictionOutcome};
 use kapr::core::pod::PodUid;
 use serde_json::{Value, json};
 
-use self::play::{Play, SECOND, seconds_between, shape, with_responders};
+use self::play::{DriveFixture, SECOND, seconds_between, shape, with_responders};
 use super::cluster::Cluster;
-use super::lifecycle::{A, B, LAST, apply};
+use super::lifecycle::{A, B, EVICTOR, apply};
 
 const BOTH: &[(&str, i32)] = &[(B, 1000), (A, 1001)];
 
 pub async fn a_plain_pod(cluster: &Cluster) {
-    let play = Play::begin(cluster, with_responders(&[])).await;
+    let play = DriveFixture::begin(cluster, with_responders(&[])).await;
     play.request("second", SECOND, "Eviction").await;
     let driver = play.drive();
     let begun = play.shape("pod-1-web A").await;
-    assert_eq!(begun["status"]["targetResponders"], json!([{"name": LAST, "priority": 100, "state": "Active"}]));
+    assert_eq!(begun["status"]["targetResponders"], json!([{"name": EVICTOR, "priority": 100, "state": "Active"}]));
     assert!(begun["status"]["responders"][0]["startTime"].is_string());
-    let labels = json!({LAST: "responder", SECOND: "requester", "kapr.dev/cli": "requester"});
+    let labels = json!({EVICTOR: "responder", SECOND: "requester", "kapr.dev/cli": "requester"});
     assert_eq!(begun["metadata"]["labels"], labels);
     assert_eq!(begun["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
     let end = play.shape("pod-1-web D evicted").await;
     assert_eq!(play.shapes(), ["pod-1-web A", "pod-1-web D evicted"]);
-    let said = &end["status"]["responders"][0];
-    assert_eq!(said["expectedCompletionTime"], said["completionTime"]);
-    assert!(said["message"].as_str().is_some_and(|message| message.contains("fully terminated")), "{said}");
-    let answer = play.answer("second").await;
+    let output = &end["status"]["responders"][0];
+    assert_eq!(output["expectedCompletionTime"], output["completionTime"]);
+    assert!(output["message"].as_str().is_some_and(|message| message.contains("fully terminated")), "{output}");
+    let answer = play.request_status("second").await;
     let plain = |conditions: &Value| {
         let all = conditions.as_array().expect("conditions").iter();
         all.map(|one| [&one["type"], &one["status"], &one["reason"]].map(Value::to_string)).collect::<Vec<_>>()
@@ -44,12 +44,12 @@ pub async fn a_plain_pod(cluster: &Cluster) {
 pub async fn order_of_responders(cluster: &Cluster) {
     let names = ["z.acme.com/a", "acme.com/z", "a.acme.com/z", "a.acme.com/b", "acme.io/a", "acme.dev/a"];
     let equal = names.map(|name| (name, 5000)).into_iter().chain([(A, 1001), (B, 1002)]).collect::<Vec<_>>();
-    let play = Play::begin(cluster, with_responders(&equal)).await;
+    let play = DriveFixture::begin(cluster, with_responders(&equal)).await;
     let driver = play.drive();
     let begun = play.shape("pod-1-web AIIIIIIII").await;
     let order = begun["status"]["targetResponders"].as_array().expect("a list").iter();
     let expected =
-        ["acme.com/z", "a.acme.com/b", "a.acme.com/z", "z.acme.com/a", "acme.dev/a", "acme.io/a", B, A, LAST];
+        ["acme.com/z", "a.acme.com/b", "a.acme.com/z", "z.acme.com/a", "acme.dev/a", "acme.io/a", B, A, EVICTOR];
     assert_eq!(order.map(|one| one["name"].as_str().expect("a name")).collect::<Vec<_>>(), expected);
     let others = begun["status"]["responders"].as_array().expect("a list")[1..].iter();
     assert!(others.into_iter().all(|one| one["startTime"].is_null()));
@@ -65,13 +65,13 @@ pub async fn order_of_responders(cluster: &Cluster) {
 
 /// A responder is interrupted 20 minutes after its start or last heartbeat.
 pub async fn silence(cluster: &Cluster) {
-    let play = Play::begin(cluster, with_responders(BOTH)).await;
+    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     let driver = play.drive();
     let second = play.shape("pod-1-web XAI").await;
     let started = |index: usize| &second["status"]["responders"][index]["startTime"];
     assert_eq!(seconds_between(started(0), started(1)), 1200);
     tokio::time::advance(Duration::from_secs(1199)).await;
-    let now = play.say(B, |now| json!({"heartbeatTime": now})).await;
+    let now = play.report_as(B, |now| json!({"heartbeatTime": now})).await;
     let last = play.shape("pod-1-web XXA").await;
     assert_eq!(seconds_between(&json!(now), &last["status"]["responders"][2]["startTime"]), 1200);
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
@@ -82,7 +82,7 @@ pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
     for (name, speaks) in [("speaks", true), ("silent", false)] {
         let mut pod = with_responders(BOTH);
         pod["metadata"]["name"] = name.into();
-        let play = Play::begin(cluster, pod).await;
+        let play = DriveFixture::begin(cluster, pod).await;
         play.request(name, SECOND, "Eviction").await;
         let driver = play.drive();
         play.shape(&format!("pod-1-{name} AII")).await;
@@ -108,13 +108,16 @@ pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
     let mut pod = with_responders(BOTH);
     pod["spec"]["restartPolicy"] = "Never".into();
     pod["spec"]["containers"][0]["command"] = json!(["sleep", "5"]);
-    let play = Play::begin(cluster, pod).await;
+    let play = DriveFixture::begin(cluster, pod).await;
     play.request("second", SECOND, "Eviction").await;
     let driver = play.drive();
     play.shape("pod-1-web AII").await;
     let result = driver.end().await;
     let message = "it had already terminated (Succeeded)".to_owned();
-    assert_eq!((result.outcome, &result.pods[0].fate), (Outcome::Evicted, &Fate::Ended { message }));
+    assert_eq!(
+        (result.outcome, &result.pods[0].outcome),
+        (Outcome::Evicted, &PodEvictionOutcome::Terminated { message })
+    );
     let end = play.shape("pod-1-web XII evicted").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "PodTerminal");
 }
@@ -122,29 +125,29 @@ pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
 /// The backoff doubles with each rejection. The first attempt after the PDB is deleted succeeds.
 pub async fn a_budget(cluster: &Cluster) {
     let tries = if cluster.sandbox.is_some() { 9 } else { 3 };
-    let play = Play::begin(cluster, with_responders(&[])).await;
+    let play = DriveFixture::begin(cluster, with_responders(&[])).await;
     play.request("second", SECOND, "Eviction").await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
     let driver = play.drive();
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     for number in 1..=tries {
         let words = format!("(attempts={number}): ");
         let says = |state: &Value| {
             state["status"]["responders"][0]["message"].as_str().is_some_and(|message| message.contains(&words))
         };
-        said.push(play.until(&words, says).await);
+        output.push(play.until(&words, says).await);
     }
     // The first state with an attempt count has that attempt's time; later ones are heartbeats.
-    let first = &said[0]["status"]["responders"][0]["startTime"];
-    let third = &said[2]["status"]["responders"][0]["heartbeatTime"];
+    let first = &output[0]["status"]["responders"][0]["startTime"];
+    let third = &output[2]["status"]["responders"][0]["heartbeatTime"];
     // 5 s + 10 s of backoff, or more if a busy API server sends Retry-After.
     assert!((14..40).contains(&seconds_between(first, third)), "{first} {third}");
     let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/all", cluster.namespace);
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
     let end = play.shape("pod-1-web D evicted").await;
-    let last = &said[tries - 1]["status"]["responders"][0]["heartbeatTime"];
+    let last = &output[tries - 1]["status"]["responders"][0]["heartbeatTime"];
     let wait = seconds_between(last, &end["status"]["responders"][0]["completionTime"]);
     // 20 s after the third rejection, capped at 10 minutes.
     let expected = if tries == 3 { 19..30 } else { 400..620 };
@@ -154,12 +157,12 @@ pub async fn a_budget(cluster: &Cluster) {
 
 /// If all responders complete and the pod still exists, a new Eviction starts.
 pub async fn all_decline(cluster: &Cluster) {
-    let play = Play::begin(cluster, with_responders(BOTH)).await;
+    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
     let driver = play.drive();
-    for name in [A, B, LAST] {
+    for name in [A, B, EVICTOR] {
         play.complete(name).await;
     }
     play.shape("pod-2-web AII").await;
@@ -180,14 +183,14 @@ pub async fn all_decline(cluster: &Cluster) {
 
 /// The eviction is canceled, in one write, only when the last requester withdraws.
 pub async fn requesters_come_and_go(cluster: &Cluster) {
-    let play = Play::begin(cluster, with_responders(BOTH)).await;
+    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     // A requester with a responder's name.
     play.request("second", A, "Eviction").await;
     let driver = play.drive();
     play.complete(A).await;
     let both = play.shape("pod-1-web DAI").await;
     assert_eq!(both["metadata"]["labels"][A], "requester-responder");
-    play.intend("second", "Withdrawn").await;
+    play.set_intent("second", "Withdrawn").await;
     let withdrawn = json!([{"name": "kapr.dev/cli", "intent": "Eviction"}, {"name": A, "intent": "Withdrawn"}]);
     let alone = play.until("one requester", |state| state["status"]["requesters"] == withdrawn).await;
     assert_eq!(shape(&alone), "pod-1-web DAI");
@@ -195,13 +198,13 @@ pub async fn requesters_come_and_go(cluster: &Cluster) {
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
     let end = play.shape("pod-1-web DCI CanceledDueToNoRequesters").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "EvictionFailed");
-    let answer = play.answer("second").await;
+    let answer = play.request_status("second").await;
     assert_eq!((&answer["observedGeneration"], &answer["conditions"][0]["status"]), (&json!(2), &json!("True")));
 }
 
 /// After a withdrawal the next Eviction begins with the first responder, for old and new requesters.
 pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
-    let play = Play::begin(cluster, with_responders(BOTH)).await;
+    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     play.request("second", SECOND, "Withdrawn").await;
     let driver = play.drive();
     play.complete(A).await;
@@ -209,13 +212,13 @@ pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
     driver.interrupt();
     driver.end().await;
     play.shape("pod-1-web DCI CanceledDueToNoRequesters").await;
-    play.intend("second", "Eviction").await;
+    play.set_intent("second", "Eviction").await;
     let driver = play.drive();
     let again = play.shape("pod-2-web AII").await;
     assert_eq!(again["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
     play.complete(A).await;
     play.shape("pod-2-web DAI").await;
-    let answer = play.answer("second").await;
+    let answer = play.request_status("second").await;
     assert_eq!((&answer["observedGeneration"], &answer["conditions"][0]["status"]), (&json!(2), &json!("False")));
     driver.interrupt();
     // The other requester has not withdrawn, so the responder stays active.
@@ -227,19 +230,19 @@ pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
 /// Deleting the only request withdraws the eviction. Canceling the responder races with garbage collection, so
 /// `core::eviction` tests that instead.
 pub async fn deleted_request(cluster: &Cluster) {
-    let play = Play::begin(cluster, with_responders(BOTH)).await;
+    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     let driver = play.drive();
     let begun = play.shape("pod-1-web AII").await;
-    play.forget(begun["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
+    play.delete_request(begun["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
     let message = "its eviction request was withdrawn externally".to_owned();
-    assert_eq!(driver.end().await.pods[0].fate, Fate::Stays { message });
+    assert_eq!(driver.end().await.pods[0].outcome, PodEvictionOutcome::NotEvicted { message });
     assert!(play.shapes().iter().all(|shape| shape.starts_with("pod-1-web ")), "{:?}", play.shapes());
     assert!(cluster.get("web").await["metadata"]["deletionTimestamp"].is_null());
 }
 
 /// An existing Eviction is adopted, and a duplicate is failed.
 pub async fn manually_created_evictions(cluster: &Cluster) {
-    let play = Play::begin(cluster, with_responders(BOTH)).await;
+    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     let target = json!({"target": {"pod": {"name": "web", "uid": play.target.uid}}});
     apply(cluster, "first", "hand", json!({"spec": target})).await.expect("an Eviction");
     let driver = play.drive();
@@ -256,7 +259,7 @@ pub async fn manually_created_evictions(cluster: &Cluster) {
 
 /// `status.requesters` holds at most 100 entries, with active requesters first.
 pub async fn many_requesters(cluster: &Cluster) {
-    let play = Play::begin(cluster, with_responders(BOTH)).await;
+    let play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     for number in 0..101 {
         let intent = if number == 50 { "Withdrawn" } else { "Eviction" };
         play.request(&format!("r{number}"), &format!("r{number}.example.com/x"), intent).await;
@@ -272,7 +275,7 @@ pub async fn many_requesters(cluster: &Cluster) {
 
 /// Evicting a deleted pod creates no Eviction and leaves a new pod of the same name alone.
 pub async fn a_reused_pod_name(cluster: &Cluster) {
-    let mut play = Play::begin(cluster, with_responders(BOTH)).await;
+    let mut play = DriveFixture::begin(cluster, with_responders(BOTH)).await;
     play.target.uid = PodUid::new("11111111-1111-4111-8111-111111111111");
     assert_eq!(play.drive().end().await.outcome, Outcome::Evicted);
     assert_eq!(play.shapes(), Vec::<String>::new());

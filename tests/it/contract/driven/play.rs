@@ -9,21 +9,21 @@ use kapr::cluster::KubeLifecycle;
 use kapr::cluster::connect::Connection;
 use kapr::core::eviction::event::Mode;
 use kapr::core::eviction::objects::Target;
-use kapr::core::eviction::outcome::{EvictResult, Stop};
+use kapr::core::eviction::outcome::{EvictResult, EvictStopReason};
 use kapr::core::pod::PodUid;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::contract::cluster::{Cluster, PATIENCE, burstable, pod};
+use crate::contract::cluster::{Cluster, TIMEOUT, burstable, pod};
 use crate::contract::lifecycle::{apply, named, path, report};
-use crate::mortal::{Mortal, process_until};
+use crate::mortal::{CrashingLifecycle, process_until};
 
 /// A second requester.
 pub const SECOND: &str = "second.example.com/x";
 
-pub struct Play<'a> {
+pub struct DriveFixture<'a> {
     pub cluster: &'a Cluster,
     pub target: Target,
     /// Every state of every Eviction of the namespace, in order.
@@ -32,9 +32,9 @@ pub struct Play<'a> {
 
 /// A running kapr eviction.
 pub struct Driver {
-    stop: mpsc::UnboundedSender<Stop>,
+    stop: mpsc::UnboundedSender<EvictStopReason>,
     task: JoinHandle<EvictResult>,
-    port: Arc<Mortal>,
+    port: Arc<CrashingLifecycle>,
 }
 
 /// A pod named `web` with these responders.
@@ -45,7 +45,7 @@ pub fn with_responders(names: &[(&str, i32)]) -> Value {
     pod
 }
 
-impl<'a> Play<'a> {
+impl<'a> DriveFixture<'a> {
     pub async fn begin(cluster: &'a Cluster, pod: Value) -> Self {
         let pod = cluster.pod_of(pod).await;
         let text = |value: &Value| value.as_str().expect("it has one").to_owned();
@@ -66,7 +66,7 @@ impl<'a> Play<'a> {
     /// Starts evicting the pod in drive mode.
     pub fn drive(&self) -> Driver {
         let connection = Connection::from_client(self.cluster.client.clone(), &self.cluster.namespace);
-        let port = Arc::new(Mortal::immortal(KubeLifecycle::new(&connection, "kubectl-kapr")));
+        let port = Arc::new(CrashingLifecycle::without_crash(KubeLifecycle::new(&connection, "kubectl-kapr")));
         let (stop, stops) = mpsc::unbounded_channel();
         let (clock, namespace) = (Arc::clone(&self.cluster.clock), self.cluster.namespace.clone());
         let (targets, by) = ([self.target.clone()], Arc::clone(&port));
@@ -79,9 +79,9 @@ impl<'a> Play<'a> {
     /// Waits until any recorded Eviction state satisfies the predicate.
     pub async fn until(&self, what: &str, predicate: impl Fn(&Value) -> bool) -> Value {
         // The sandbox's paused clock makes a long timeout free.
-        let patience = if self.cluster.sandbox.is_some() { PATIENCE * 400 } else { PATIENCE };
+        let timeout = if self.cluster.sandbox.is_some() { TIMEOUT * 400 } else { TIMEOUT };
         let mut states = self.states.clone();
-        let seen = tokio::time::timeout(patience, states.wait_for(|states| states.iter().any(&predicate))).await;
+        let seen = tokio::time::timeout(timeout, states.wait_for(|states| states.iter().any(&predicate))).await;
         let Ok(Ok(states)) = seen else { panic!("not seen: {what}; the Evictions were {:#?}", self.shapes()) };
         states.iter().rfind(|state| predicate(state)).cloned().expect("it was seen")
     }
@@ -100,7 +100,7 @@ impl<'a> Play<'a> {
     }
 
     /// Waits until responder `name` is active, then reports `fields`. Returns the timestamp used.
-    pub async fn say(&self, name: &str, fields: impl Fn(&str) -> Value) -> String {
+    pub async fn report_as(&self, name: &str, fields: impl Fn(&str) -> Value) -> String {
         let is_its_turn = |state: &Value| {
             let turns = state["status"]["targetResponders"].as_array().into_iter().flatten();
             turns.into_iter().any(|turn| turn["name"] == name && turn["state"] == "Active")
@@ -116,7 +116,7 @@ impl<'a> Play<'a> {
 
     /// Reports completion as responder `name`.
     pub async fn complete(&self, name: &str) {
-        self.say(name, |now| json!({"completionTime": now, "heartbeatTime": now})).await;
+        self.report_as(name, |now| json!({"completionTime": now, "heartbeatTime": now})).await;
     }
 
     /// Creates another requester's `EvictionRequest`.
@@ -127,18 +127,18 @@ impl<'a> Play<'a> {
         self.cluster.create(request).await.expect("a request");
     }
 
-    pub async fn intend(&self, name: &str, intent: &str) {
+    pub async fn set_intent(&self, name: &str, intent: &str) {
         let (path, patch) = (self.request_path(name), json!({"spec": {"intent": intent}}));
         self.cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect("an intent");
     }
 
-    pub async fn forget(&self, name: &str) {
+    pub async fn delete_request(&self, name: &str) {
         let path = self.request_path(name);
         self.cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
     }
 
     /// A request's status.
-    pub async fn answer(&self, name: &str) -> Value {
+    pub async fn request_status(&self, name: &str) -> Value {
         let path = self.request_path(name);
         let found = self.cluster.send("GET", &path, "application/json", &Value::Null).await;
         found.expect("the request is there")["status"].clone()
@@ -151,12 +151,12 @@ impl<'a> Play<'a> {
 
 impl Driver {
     pub fn interrupt(&self) {
-        self.stop.send(Stop::Interrupted { signal: 2 }).expect("it runs");
+        self.stop.send(EvictStopReason::Interrupted { signal: 2 }).expect("it runs");
     }
 
     /// Waits for the result and asserts that no write was rejected.
     pub async fn end(self) -> EvictResult {
-        let result = tokio::time::timeout(PATIENCE, self.task).await.expect("it ends").expect("it does not panic");
+        let result = tokio::time::timeout(TIMEOUT, self.task).await.expect("it ends").expect("it does not panic");
         assert_eq!(self.port.refused(), Vec::<String>::new());
         result
     }

@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::json;
 
-use crate::e2e::Place;
+use crate::e2e::TestNamespace;
 use crate::e2e::Version::{self, V1_34, V1_37, V1_38};
 use crate::e2e::manifest::deployment;
 
@@ -20,7 +20,7 @@ fn budget(needed: usize) -> serde_json::Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_blocking_budget_is_reported(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, "budget");
+    let place = TestNamespace::open(version, "budget");
     let pods = place.start(&deployment("web", 2), 2);
     place.apply(&budget(2));
     let pod = format!("pod/{}", pods[0].name);
@@ -30,7 +30,7 @@ fn a_blocking_budget_is_reported(#[values(V1_38, V1_37, V1_34)] version: Version
     assert_eq!((&named["healthy"], &named["needed"], &named["allowed"]), (&json!(2), &json!(2), &json!(0)));
     assert!(place.pods("web").iter().any(|pod| pod.uid == pods[0].uid));
     place.kubectl(&["delete", "poddisruptionbudget", "web"]);
-    let ran = running.end().expect(0);
+    let ran = running.wait().expect(0);
     assert_eq!(ran.result()["mode"], "api");
     assert!(place.pods("web").iter().all(|pod| pod.uid != pods[0].uid));
 }
@@ -39,7 +39,7 @@ fn a_blocking_budget_is_reported(#[values(V1_38, V1_37, V1_34)] version: Version
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_dry_run_deletes_nothing(#[values(V1_38, V1_37, V1_34)] version: Version) {
-    let place = Place::open(version, "dry");
+    let place = TestNamespace::open(version, "dry");
     let pods = place.start(&deployment("web", 2), 2);
     let ran = place.kapr(&["evict", "deployment/web", "--dry-run=server", "-o=json"]).expect(0);
     let plan: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();

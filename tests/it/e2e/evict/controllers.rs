@@ -10,15 +10,15 @@ use super::driven::refused;
 use super::play::{A, B, comparable, pod};
 use crate::e2e::Version::{self, V1_37};
 use crate::e2e::manifest::deployment;
-use crate::e2e::{Place, wait_for};
+use crate::e2e::{TestNamespace, wait_for};
 
 const C: &str = "c.example.com/x";
 
 /// Runs the controllers until dropped.
-struct Controllers<'a>(&'a Place);
+struct Controllers<'a>(&'a TestNamespace);
 
 impl<'a> Controllers<'a> {
-    fn start(place: &'a Place) -> Self {
+    fn start(place: &'a TestNamespace) -> Self {
         place.cluster(&["start", "eviction-controllers"]);
         Self(place)
     }
@@ -32,7 +32,7 @@ impl Drop for Controllers<'_> {
 
 /// Evicts three pods: one without responders, one with two that complete, and one whose eviction is withdrawn. Returns
 /// the remaining objects by kind and name.
-fn three_evictions(place: &Place, mode: &str) -> BTreeMap<String, Value> {
+fn three_evictions(place: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
     let pods = [("plain", &[][..]), ("two", &[A, B][..]), ("stays", &[C][..])];
     for (name, responders) in &pods {
         let mut manifest = pod(name, responders);
@@ -63,7 +63,7 @@ fn three_evictions(place: &Place, mode: &str) -> BTreeMap<String, Value> {
     });
     stays.signal("INT");
     for (running, code) in [(plain, 0), (two, 0), (stays, 130)] {
-        let ran = running.end().expect(code);
+        let ran = running.wait().expect(code);
         assert_eq!(refused(&ran.stderr), Vec::<String>::new());
     }
     wait_for("the end without kapr's requests", || {
@@ -82,11 +82,11 @@ fn three_evictions(place: &Place, mode: &str) -> BTreeMap<String, Value> {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
-    let place = Place::alone(version, "theirs");
+    let place = TestNamespace::open_exclusive(version, "theirs");
     let controllers = Controllers::start(&place);
     let theirs = three_evictions(&place, "--mode=request");
     drop(controllers);
-    let place = Place::alone(version, "ours");
+    let place = TestNamespace::open_exclusive(version, "ours");
     let ours = three_evictions(&place, "--mode=drive");
     for (name, theirs) in &theirs {
         assert_eq!(&ours[name], theirs, "{name}\nours:   {:#}\ntheirs: {theirs:#}", ours[name]);
@@ -97,14 +97,14 @@ fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_controllers_take_over(#[values(V1_37)] version: Version) {
-    let place = Place::alone(version, "handover");
+    let place = TestNamespace::open_exclusive(version, "handover");
     place.start_pod(&pod("web", &[A, B]));
     let mut running = place.spawn(&["evict", "pod/web", "--mode=drive", "--yes", "-o=json", "-v=6"]);
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     let _controllers = Controllers::start(&place);
     place.complete(A);
     place.complete(B);
-    let ran = running.end().expect(0);
+    let ran = running.wait().expect(0);
     assert_eq!(ran.result()["mode"], "request", "{}", ran.stdout);
     assert_eq!(ran.of_kind("Mode").len(), 1);
     assert_eq!(refused(&ran.stderr), Vec::<String>::new());
@@ -114,7 +114,7 @@ fn the_controllers_take_over(#[values(V1_37)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_blocked_eviction_is_explained(#[values(V1_37)] version: Version) {
-    let place = Place::alone(version, "explained");
+    let place = TestNamespace::open_exclusive(version, "explained");
     let pods = place.start(&deployment("web", 1), 1);
     place.apply(&json!({
         "apiVersion": "policy/v1",
@@ -127,7 +127,7 @@ fn a_blocked_eviction_is_explained(#[values(V1_37)] version: Version) {
     let blocked = running.wait_event("the budget", |event| event["blocked"]["budgets"][0]["name"] == "web");
     assert_eq!(blocked["state"], "Blocked");
     running.signal("TERM");
-    running.end().expect(143);
+    running.wait().expect(143);
     assert_eq!(place.pods("web")[0].uid, pods[0].uid);
     assert!(place.requests().is_empty());
 }

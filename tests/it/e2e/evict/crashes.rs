@@ -14,8 +14,8 @@ use rstest::rstest;
 
 use super::play::{comparable, pod};
 use crate::e2e::Version::{self, V1_37};
-use crate::e2e::{Place, wait_for};
-use crate::mortal::{Moment, Mortal, killed, process};
+use crate::e2e::{TestNamespace, wait_for};
+use crate::mortal::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
 
 /// Crash after these writes: request, Eviction, first status, deletion, final report, final status. 99 never crashes.
 const MOMENTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
@@ -23,7 +23,7 @@ const MOMENTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "crashes");
+    let place = TestNamespace::open(version, "crashes");
     let names = MOMENTS.map(|moment| format!("web-{moment}"));
     for name in &names {
         place.apply(&pod(name, &[]));
@@ -44,8 +44,8 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
         let clock = SystemClock::default();
         let one = async |(moment, target): (usize, &Target)| {
             let targets = std::slice::from_ref(target);
-            let mortal = Mortal::new(lifecycle.clone(), Moment::After(moment));
-            let result = match killed(&mortal, &clock, &place.namespace, targets).await {
+            let mortal = CrashingLifecycle::new(lifecycle.clone(), LifecycleCrashPoint::After(moment));
+            let result = match run_until_crash(&mortal, &clock, &place.namespace, targets).await {
                 None => process(&lifecycle, &clock, &place.namespace, targets, Mode::Drive, &mut |_, _| {}).await,
                 Some(whole) => whole,
             };

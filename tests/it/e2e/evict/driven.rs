@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::play::{A, B, pod};
 use crate::e2e::Version::{self, V1_37};
 use crate::e2e::manifest::{container, workload};
-use crate::e2e::{Place, wait_for};
+use crate::e2e::{TestNamespace, wait_for};
 
 const DRIVE: [&str; 4] = ["--mode=drive", "--yes", "-o=json", "-v=6"];
 
@@ -20,13 +20,13 @@ pub fn refused(log: &str) -> Vec<String> {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "driven");
+    let place = TestNamespace::open(version, "driven");
     place.start_pod(&pod("web", &[A, B]));
     let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     place.complete(A);
     place.complete(B);
-    let ran = running.end().expect(0);
+    let ran = running.wait().expect(0);
     assert_eq!(refused(&ran.stderr), Vec::<String>::new());
     let turns = |event: &Value| {
         let all = event["responders"].as_array().unwrap().iter();
@@ -51,7 +51,7 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "silence");
+    let place = TestNamespace::open(version, "silence");
     place.start_pod(&pod("web", &[]));
     let ran = place.kapr(&["evict", "pod/web", "--yes", "-o=json"]).expect(0);
     assert_eq!((ran.of_kind("Mode").len(), &ran.result()["mode"]), (0, &Value::from("drive")));
@@ -60,12 +60,12 @@ fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "withdrawn");
+    let place = TestNamespace::open(version, "withdrawn");
     place.start_pod(&pod("web", &[A]));
     let mut running = place.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     running.signal("INT");
-    let ran = running.end().expect(130);
+    let ran = running.wait().expect(130);
     assert_eq!(refused(&ran.stderr), Vec::<String>::new());
     let last = ran.of_kind("Pod").into_iter().rfind(|event| event["state"] == "Withdrawing").unwrap();
     assert_eq!(last["responders"][0]["state"], "Canceled");
@@ -78,7 +78,7 @@ fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_replacement_with_the_same_name_is_not_evicted(#[values(V1_37)] version: Version) {
-    let place = Place::open(version, "successor");
+    let place = TestNamespace::open(version, "successor");
     let before = place.start(&workload("StatefulSet", "db", 2, vec![container("app")]), 2);
     let ran = place.kapr(&[&["evict", "statefulset/db"], &DRIVE[..]].concat()).expect(0);
     assert_eq!(refused(&ran.stderr), Vec::<String>::new());

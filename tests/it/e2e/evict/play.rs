@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::e2e::manifest::container;
-use crate::e2e::{Place, wait_for};
+use crate::e2e::{TestNamespace, wait_for};
 
 pub const A: &str = "a.example.com/x";
 pub const B: &str = "b.example.com/x";
@@ -25,7 +25,7 @@ pub fn pod(name: &str, responders: &[&str]) -> Value {
     })
 }
 
-impl Place {
+impl TestNamespace {
     /// Starts the pod and returns its UID.
     pub fn start_pod(&self, manifest: &Value) -> String {
         self.start(manifest, 1)[0].uid.clone()

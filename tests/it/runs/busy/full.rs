@@ -11,17 +11,17 @@ use kapr::sandbox::{Fault, NodeConfig, Phase, SandboxConfig};
 use tokio::time::Instant;
 
 use super::super::evictions::{CROWDED, shrink_and_fill};
-use super::super::stage::{NAMESPACE, Stage, Wish};
-use super::{at, end, ends, is_step_at_target, policy, resize, scale, web_pods, with_change};
+use super::super::stage::{NAMESPACE, RunHarness, TestCommand};
+use super::{final_state, is_step_at_target, pod_with_cpu, policy, resize, run_to_end, scale, web_pods, with_change};
 
-const WISH: &str = "app=requests.cpu=500m";
+const SET_FLAG: &str = "app=requests.cpu=500m";
 
 /// Pods at 100m whose template requests 500m, on a full node. `second` is the CPU of an optional second node.
-async fn full(replicas: usize, second: Option<&str>) -> Stage {
+async fn full(replicas: usize, second: Option<&str>) -> RunHarness {
     let mut nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
     nodes.extend(second.map(|cpu| NodeConfig::new("node-2", cpu, "8Gi")));
     let manifest = CROWDED.replace("replicas: 3", &format!("replicas: {replicas}"));
-    let stage = Stage::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, replicas).await;
+    let stage = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, replicas).await;
     shrink_and_fill(&stage).await;
     stage
 }
@@ -34,7 +34,7 @@ fn evicts(steps: &str) -> Policy {
 #[tokio::test(start_paused = true)]
 async fn an_outage_does_not_count_toward_timeouts() {
     let stage = full(3, Some("2")).await;
-    let (ann, sandbox) = (stage.actor("ann"), &stage.sandbox);
+    let (ann, sandbox) = (stage.process("ann"), &stage.sandbox);
     sandbox.behave(NAMESPACE, "web", |pod| pod.ready_delay = Duration::from_secs(35));
     let outage = async {
         let over = Instant::now() + Duration::from_secs(30);
@@ -43,20 +43,20 @@ async fn an_outage_does_not_count_toward_timeouts() {
             if phase == Phase::Before && !left.is_zero() { Fault::Delay(left) } else { Fault::None }
         })));
     };
-    let is_gone = |event: &Event| matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::Successor { .. }));
-    let result = with_change(&ann, Wish::Rollout(WISH, evicts("1")), is_gone, outage).await;
+    let is_gone = |event: &Event| matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::EvictedReplacement { .. }));
+    let result = with_change(&ann, TestCommand::Rollout(SET_FLAG, evicts("1")), is_gone, outage).await;
     let left = ["100m", "100m", "500m"].map(str::to_owned).to_vec();
-    assert_eq!(end(&stage, &result, "requests.cpu").await, (0, Vec::new(), left));
+    assert_eq!(final_state(&stage, &result, "requests.cpu").await, (0, Vec::new(), left));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unschedulable_scale_up_pod_does_not_block_the_run() {
     let stage = full(3, Some("1600m")).await;
-    let ann = stage.actor("ann");
+    let ann = stage.process("ann");
     let policy = Policy { pause: Duration::from_secs(40), ..evicts("100%") };
     let fourth = scale(&stage.sandbox, 4);
-    let result = with_change(&ann, Wish::Rollout(WISH, policy), is_step_at_target, fourth).await;
-    let (exit_code, denied, pods) = end(&stage, &result, "requests.cpu").await;
+    let result = with_change(&ann, TestCommand::Rollout(SET_FLAG, policy), is_step_at_target, fourth).await;
+    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
     let view = stage.sandbox.view();
     let homeless = web_pods(&view).into_iter().filter(|pod| pod["spec"]["nodeName"].is_null()).collect::<Vec<_>>();
     assert_eq!((homeless.len(), pods.iter().filter(|has| *has == "500m").count()), (1, 3), "{pods:?}");
@@ -67,10 +67,10 @@ async fn an_unschedulable_scale_up_pod_does_not_block_the_run() {
 }
 
 /// Three pods on a full node, each with a Deferred resize from another client.
-async fn asked_already(policy: Policy) -> (Stage, RunResult, Duration) {
+async fn run_with_deferred_pods(policy: Policy) -> (RunHarness, RunResult, Duration) {
     let stage = full(3, None).await;
     for _ in 0..3 {
-        let pod = at(&stage, "100m");
+        let pod = pod_with_cpu(&stage, "100m");
         resize(&stage.sandbox, &pod, "500m").await;
     }
     let deferred = |pod: &&serde_json::Value| {
@@ -81,14 +81,14 @@ async fn asked_already(policy: Policy) -> (Stage, RunResult, Duration) {
         .wait_until(Duration::from_secs(5), |view| web_pods(view).iter().filter(|pod| deferred(pod)).count() == 3);
     all.await.unwrap();
     let begun = Instant::now();
-    let result = ends(&stage.actor("ann"), Wish::Rollout(WISH, policy)).await;
+    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
     (stage, result, begun.elapsed())
 }
 
 #[tokio::test(start_paused = true)]
 async fn already_deferred_pods_are_awaited() {
-    let (stage, result, took) = asked_already(policy("100%")).await;
-    let (exit_code, denied, pods) = end(&stage, &result, "requests.cpu").await;
+    let (stage, result, took) = run_with_deferred_pods(policy("100%")).await;
+    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
     assert!(matches!(exit_code, 3 | 4), "{result:?}");
     assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
     assert!(denied.len() == 1 && denied[0].contains("Deferred"), "{denied:?}");
@@ -98,9 +98,10 @@ async fn already_deferred_pods_are_awaited() {
 
 #[tokio::test(start_paused = true)]
 async fn already_deferred_pods_are_listed_when_skipped() {
-    let (stage, result, took) = asked_already(Policy { on_deferred: OnDeferred::Skip, ..policy("100%") }).await;
+    let (stage, result, took) =
+        run_with_deferred_pods(Policy { on_deferred: OnDeferred::Skip, ..policy("100%") }).await;
     assert!(took >= Duration::from_secs(20), "--deferred-timeout, not {took:?}");
-    let (exit_code, _, pods) = end(&stage, &result, "requests.cpu").await;
+    let (exit_code, _, pods) = final_state(&stage, &result, "requests.cpu").await;
     assert_eq!(pods, vec!["100m".to_owned(); 3], "the pending resize is cancelled");
     assert_ne!(exit_code, 0, "{result:?}");
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Skipped).count(), 3, "{result:?}");
@@ -113,7 +114,7 @@ async fn an_eviction_blocked_by_a_pdb_times_out() {
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(8));
     let sandbox = stage.sandbox.clone();
     let budget = tokio::spawn(async move {
-        let leaves = |view: &kapr::sandbox::View| {
+        let leaves = |view: &kapr::sandbox::ClusterSnapshot| {
             view.list("pods", NAMESPACE).iter().any(|pod| !pod["metadata"]["deletionTimestamp"].is_null())
         };
         sandbox.wait_until(Duration::from_mins(5), leaves).await.expect("a pod leaves");
@@ -123,10 +124,10 @@ async fn an_eviction_blocked_by_a_pdb_times_out() {
     });
     let policy = Policy { deferred_timeout: Duration::from_secs(40), ..evicts("100%") };
     let begun = Instant::now();
-    let result = ends(&stage.actor("ann"), Wish::Rollout(WISH, policy)).await;
+    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout(SET_FLAG, policy)).await;
     budget.await.unwrap();
     let took = begun.elapsed();
-    let (exit_code, denied, pods) = end(&stage, &result, "requests.cpu").await;
+    let (exit_code, denied, pods) = final_state(&stage, &result, "requests.cpu").await;
     let left = ["100m", "500m"].map(str::to_owned).to_vec();
     assert_eq!((exit_code, denied.len(), pods), (3, 1, left), "{result:?}");
     assert!(took < Duration::from_mins(3), "{took:?}");

@@ -9,20 +9,20 @@ use kapr::sandbox::{Behaviour, SandboxConfig};
 use serde_json::Value;
 
 use super::super::evictions::fewest_ready;
-use super::super::stage::{NAMESPACE, Stage, WEB, Wish};
-use super::{at, end, ends, fine, have, interrupted, policy, resize, web_pods};
+use super::super::stage::{NAMESPACE, RunHarness, TestCommand, WEB};
+use super::{all_resized, final_state, interrupted, pod_values, pod_with_cpu, policy, resize, run_to_end, web_pods};
 
 const BUDGET: &str = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
                       spec: {maxUnavailable: 1, selector: {matchLabels: {app: web}}}}";
 
 /// Pods that restart when their memory changes.
-async fn restarting(replicas: usize, behaviour: Behaviour) -> Stage {
+async fn restarting(replicas: usize, behaviour: Behaviour) -> RunHarness {
     let image = "image: kapr.test/busybox:1";
     let restarts = "resizePolicy: [{resourceName: memory, restartPolicy: RestartContainer}]";
     let manifest = WEB
         .replace("replicas: 11", &format!("replicas: {replicas}"))
         .replace(image, &format!("{image}\n        {restarts}"));
-    Stage::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, replicas).await
+    RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, replicas).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -36,9 +36,9 @@ async fn a_pdb_limits_concurrent_restarts() {
     stage.sandbox.apply_yaml(BUDGET).await.unwrap();
     let fewest = fewest_ready(&stage);
     let policy = Policy { max_unavailable: 6, resize_timeout: Duration::from_mins(5), ..policy("100%") };
-    let result = ends(&stage.actor("ann"), Wish::Rollout("app=limits.memory=100Mi", policy)).await;
+    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
     assert_eq!(fewest.load(Ordering::Relaxed), 5, "ready pods at the worst moment");
-    assert_eq!(end(&stage, &result, "limits.memory").await, fine("100Mi", 6));
+    assert_eq!(final_state(&stage, &result, "limits.memory").await, all_resized("100Mi", 6));
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,9 +48,9 @@ async fn a_pod_that_stays_unready_blocks_further_restarts() {
     let fewest = fewest_ready(&stage);
     let policy =
         Policy { min_ready: Duration::from_secs(30), resize_timeout: Duration::from_secs(12), ..policy("100%") };
-    let result = ends(&stage.actor("ann"), Wish::Rollout("app=limits.memory=100Mi", policy)).await;
+    let result = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
     assert_eq!(fewest.load(Ordering::Relaxed), 2, "ready pods at the worst moment");
-    let (exit_code, denied, pods) = end(&stage, &result, "limits.memory").await;
+    let (exit_code, denied, pods) = final_state(&stage, &result, "limits.memory").await;
     assert_eq!((exit_code, pods), (3, vec!["128Mi".to_owned(); 3]), "{result:?}");
     let view = stage.sandbox.view();
     let unready = web_pods(&view).into_iter().find(|pod| pod["status"]["containerStatuses"][0]["ready"] == false);
@@ -64,9 +64,9 @@ async fn the_pod_that_uses_up_the_budget_is_restored_at_once() {
     let stage = restarting(4, Behaviour::default()).await;
     stage.sandbox.apply_yaml(BUDGET).await.unwrap();
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
-    let ann = stage.actor("ann");
-    let result = ends(&ann, Wish::Rollout("app=limits.memory=100Mi", policy("1,100%"))).await;
-    assert_eq!((result.exit_code, have(&stage, "limits.memory")), (3, vec!["128Mi".to_owned(); 4]), "{result:?}");
+    let ann = stage.process("ann");
+    let result = run_to_end(&ann, TestCommand::Rollout("app=limits.memory=100Mi", policy("1,100%"))).await;
+    assert_eq!((result.exit_code, pod_values(&stage, "limits.memory")), (3, vec!["128Mi".to_owned(); 4]), "{result:?}");
     let events = ann.events.lock().unwrap();
     let at = |wanted: fn(&Event) -> bool| events.iter().find(|(_, event)| wanted(event)).unwrap().0;
     let took = at(|e| matches!(e, Event::Result(_))).duration_since(at(|e| matches!(e, Event::RollbackStarted { .. })));
@@ -81,13 +81,14 @@ async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
     // A resize schedules one OOM kill, which hits the pods that the run has not reached by then.
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.oom_after_resize = Some(Duration::from_secs(12)));
     for _ in 0..4 {
-        let pod = at(&stage, "100m");
+        let pod = pod_with_cpu(&stage, "100m");
         resize(&stage.sandbox, &pod, "101m").await;
     }
     stage.sandbox.wait_until(Duration::from_secs(5), |_| stage.all_have("101m")).await.unwrap();
     stage.sandbox.behave_normally();
-    let result = ends(&stage.actor("ann"), Wish::Rollout("app=limits.memory=256Mi", policy("100%"))).await;
-    assert_eq!(end(&stage, &result, "limits.memory").await, fine("256Mi", 4));
+    let result =
+        run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", policy("100%"))).await;
+    assert_eq!(final_state(&stage, &result, "limits.memory").await, all_resized("256Mi", 4));
     // One restart for the resize, and one more for the OOM kill.
     let view = stage.sandbox.view();
     let restarts = |pod: &Value| pod["status"]["containerStatuses"][0]["restartCount"].as_u64().unwrap();
@@ -98,17 +99,17 @@ async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
 async fn an_impossible_rollback_ends_and_lists_the_pods() {
     let stage = super::pods(4).await;
     let two = Policy { max_in_flight: 2, ..policy("100%") };
-    let done = ends(&stage.actor("ann"), Wish::Rollout("app=limits.memory=256Mi", two)).await;
-    assert_eq!(end(&stage, &done, "limits.memory").await, fine("256Mi", 4));
+    let done = run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=256Mi", two)).await;
+    assert_eq!(final_state(&stage, &done, "limits.memory").await, all_resized("256Mi", 4));
     // The application uses the added memory.
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
     stage.sandbox.clear_requests();
-    let result = ends(&stage.actor("ann"), Wish::RollBack).await;
+    let result = run_to_end(&stage.process("ann"), TestCommand::RollBack).await;
     let requests = stage.sandbox.requests();
     let tried = requests.iter().filter(|request| request.path.ends_with("/resize")).map(|request| &request.path);
     assert_eq!(tried.collect::<std::collections::BTreeSet<_>>().len(), 4, "every pod is tried");
     // The failed resizes are cancelled.
-    assert_eq!(end(&stage, &result, "limits.memory").await, (4, Vec::new(), vec!["256Mi".to_owned(); 4]));
+    assert_eq!(final_state(&stage, &result, "limits.memory").await, (4, Vec::new(), vec!["256Mi".to_owned(); 4]));
     assert_eq!(result.pods.len(), 4);
     for pod in &result.pods {
         assert!(pod.state == PodState::NotRestored && pod.message.contains("below current usage"), "{pod:?}");
@@ -121,6 +122,7 @@ async fn a_superseded_pod_does_not_shrink_before_it_grows() {
     interrupted(&stage, "app=limits.memory=256Mi", policy("3,100%")).await;
     // The application uses the added memory.
     stage.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
-    let result = ends(&stage.actor("ann"), Wish::Rollout("app=limits.memory=512Mi", policy("1,100%"))).await;
-    assert_eq!(end(&stage, &result, "limits.memory").await, fine("512Mi", 4));
+    let result =
+        run_to_end(&stage.process("ann"), TestCommand::Rollout("app=limits.memory=512Mi", policy("1,100%"))).await;
+    assert_eq!(final_state(&stage, &result, "limits.memory").await, all_resized("512Mi", 4));
 }
